@@ -19,7 +19,7 @@ from fleet.cluster.keyring import Keyring
 from fleet.files.records import SECRET_VERSIONS
 from fleet.images.holders import HOLDERS
 from fleet.images.records import IMAGES, TAGS
-from fleet.network.records import MEMBERS, SUBNETS, MemberRecord
+from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
 from fleet.records import ENDPOINTS, PLACES, SECRETS, STATES, name_in
 
 SIZE = Size(machines=3, containers=7, applications=2)
@@ -105,3 +105,6 @@ def test_a_machine_with_200_containers_has_different_even_addresses_in_the_range
     assert len(addresses) == 400
     assert all(address in IPv4Network(machines.NETWORK.container_range) for address in addresses)
     assert {address.packed[-1] for address in addresses} == set(range(2, 254, 2))
+    given = generator.store.range(SUBNETS, prefix_end(SUBNETS))
+    subnets = {subnet for _, item in given for subnet in SubnetRecord.load(item.value).subnets}
+    assert {str(IPv4Network((address, 24), strict=False)) for address in addresses} == subnets

@@ -16,11 +16,9 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from unittest.mock import patch
 
 import msgspec
 
-from actors.leader.scheduling import inventory
 from brain import snapshot
 from fleet.cluster.limits import APPS_MAX
 from fleet.figures.board import interval_s
@@ -31,7 +29,7 @@ from ..cores.fleet import peak_gib
 from ..cores.timeline import Timeline
 from ..hollow_apps import Size
 from ..sampling import Sampler
-from .machines import SUBNET_ADDRESSES, TWO_SUBNETS_MACHINES
+from .machines import SUBNET_CONTAINERS, TWO_SUBNETS_MACHINES
 from .records import Generator
 from .voter import Voter
 
@@ -46,8 +44,6 @@ _ALERTS_S = 32.0
 _ROUND_S = 2.0
 #: The voters that share the agents: five, of which one is lost.
 _VOTERS = 4
-#: The most containers that are generated for each subnet of a machine. The other addresses are for replacements.
-_SUBNET_CONTAINERS = 100
 
 Figures = dict[str, object]
 
@@ -61,7 +57,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--profile", metavar="PATH", help="write the folded stacks of each step to PATH.STEP")
     parser.add_argument("--restart", action="store_true", help="only start, deploy and make a round of alerts")
     options = parser.parse_args()
-    each = _SUBNET_CONTAINERS * (2 if options.machines <= TWO_SUBNETS_MACHINES else 1)
+    each = SUBNET_CONTAINERS * (2 if options.machines <= TWO_SUBNETS_MACHINES else 1)
     if not 40 <= options.machines <= 16_000 or options.containers > each * options.machines:
         parser.error(f"use 40 to 16,000 machines, and at most {each} containers for each")
     most = APPS_MAX - _REPEATS - 1  # The benchmark deploys the others.
@@ -179,8 +175,6 @@ def main() -> None:
     defects.watch()
     size = Size(options.machines, options.containers, options.applications)
     garbage_collector.relax()
-    if size.containers > _SUBNET_CONTAINERS * size.machines:  # No record tells the scheduler of the second subnets.
-        patch.object(inventory, "ADDRESSES_MAX", 2 * SUBNET_ADDRESSES).start()
     with tempfile.TemporaryDirectory(prefix="argosy-held-") as folder:
         path = _snapshot(size, options.cache or Path(folder))
         voter = Voter(size, Path(folder), Timeline())

@@ -45,6 +45,8 @@ from ..hollow_apps import EDGE, FRONTEND, route_of
 NETWORK = NetworkConfig(Mode.WIREGUARD, "10.64.0.0/10", "10.160.0.0/16")
 #: The addresses for Compose containers in one subnet, which are the even ones.
 SUBNET_ADDRESSES = 126
+#: The most containers that are generated for each subnet of a machine. The other addresses are for replacements.
+SUBNET_CONTAINERS = 100
 #: The most machines that can have two subnets each. A machine's second subnet is in the upper half of the range.
 TWO_SUBNETS_MACHINES = 8_192
 #: When everything was started, in seconds since 1970. It is an hour before the clock of a virtual host begins.
@@ -54,7 +56,7 @@ STARTED_AT = 1_699_997_400.125
 class Machine:
     """An agent with the name and the address that it would have in ``bench.cores``."""
 
-    def __init__(self, number: int, is_ingress: bool = False) -> None:
+    def __init__(self, number: int, is_ingress: bool = False, subnets: int = 1) -> None:
         self.id = f"{number:032x}"
         self.name = f"agent{number}"
         self.lease = 2**59 + number
@@ -62,7 +64,7 @@ class Machine:
         #: The number of containers that have got an address.
         self.containers = 0
         self._peer = simulated_peer(number)
-        self._subnets = subnets_of(NETWORK.container_range)[number::TWO_SUBNETS_MACHINES]
+        self._subnets = subnets_of(NETWORK.container_range)[number::TWO_SUBNETS_MACHINES][:subnets]
 
     def registration(self) -> Iterator[Operation]:
         """Yield the writes by which it joins the cluster and the private network."""
@@ -88,8 +90,9 @@ class Machine:
         yield commands.put(key_of(AGENTS, self.id), AgentRecord(self.name, address).dump())
         yield commands.put(key_of(MACHINES, self.id), record.dump())
         yield commands.put_leased(key_of(ALIVE, self.id), alive.dump(), self.lease)
-        yield commands.put(key_of(PEERS, self.id), replace(peer, applied=NETWORK, driver="kernel", mtu=MTU_MAX).dump())
-        subnet = SubnetRecord(self._subnets[0], peer.address, peer.public_key)
+        peer = replace(peer, applied=NETWORK, driver="kernel", mtu=MTU_MAX, subnets_wanted=len(self._subnets))
+        yield commands.put(key_of(PEERS, self.id), peer.dump())
+        subnet = SubnetRecord(self._subnets[0], peer.address, peer.public_key, tuple(self._subnets[1:]))
         yield commands.put(key_of(SUBNETS, self.id), subnet.dump())
 
     def reports(self, unit: str, place: PlaceRecord, fence: int) -> Iterator[Operation]:

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 import random
 from collections.abc import Callable, Iterable, Iterator
 from ipaddress import IPv4Network
@@ -45,7 +46,7 @@ from runners.sim.network import simulated_peer
 
 from ..hollow_apps import BACKEND, EDGE, FIRST_INGRESS, FRONTEND, Size, route_of
 from .application import BACKEND_IMAGE, PASSWORD, digest_of, image_of, release_of, secret_of, tag_of
-from .machines import NETWORK, STARTED_AT, Machine
+from .machines import NETWORK, STARTED_AT, SUBNET_CONTAINERS, Machine
 
 _KEY = "0123456789abcdef"
 #: The key of the generated secrets, as a voter's file has it.
@@ -62,7 +63,8 @@ _ORDER = {"starts_first": True} if "starts_first" in AppRecord.__struct_fields__
 def machines_of(size: Size) -> list[Machine]:
     """Return the agents of a fleet."""
     ingresses = range(FIRST_INGRESS, FIRST_INGRESS + size.ingresses)
-    return [Machine(number, number in ingresses) for number in range(size.machines)]
+    subnets = math.ceil(size.containers / size.machines / SUBNET_CONTAINERS)
+    return [Machine(number, number in ingresses, subnets) for number in range(size.machines)]
 
 
 def blobs_of(application: str) -> dict[str, int]:
