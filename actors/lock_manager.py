@@ -127,7 +127,7 @@ class ClaimsOf:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """A slot of a group that a machine holds, or the machine's position in that group's queue."""
+    """A claim is a slot of a group that a machine holds, or the machine's position in that group's queue."""
 
     group: str
     #: Who requested the slot.
@@ -140,7 +140,7 @@ class Claim:
 
 
 class LockManager(StoreClient):
-    """Proposes the commands of the reboot lock, and tells waiting callers when their machines are granted a slot."""
+    """This actor proposes the commands of the reboot lock, and tells waiting callers when they are granted a slot."""
 
     def __init__(self, name: str, ports: Ports, raft_ref: Any) -> None:
         """``name`` is the name of this machine."""

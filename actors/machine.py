@@ -118,7 +118,7 @@ class PrepareRestart:
 
 
 class MachineStatus(Struct, frozen=True):
-    """The machine actor's reply to ``Status``."""
+    """The machine actor replies to ``Status`` with this."""
 
     name: str
     id: str
@@ -129,7 +129,7 @@ class MachineStatus(Struct, frozen=True):
 
 
 class Machine(StoreClient):
-    """Holds the machine's lease, and keeps a supervisor for each unit that is placed here."""
+    """This actor holds the machine's lease, and keeps a supervisor for each unit that is placed here."""
 
     def __init__(self, identity: Identity, ports: Ports, raft_ref: Any, secret_keys: Ref | None) -> None:
         """Create the actor and its parts.

@@ -108,7 +108,7 @@ REFUSALS = ("config_busy", "not_caught_up", "missing", "config_change", "no_spac
 
 @dataclass(frozen=True, slots=True)
 class _Pump:
-    """The message that the peer sends itself to run its main loop after the messages that are already queued."""
+    """The peer sends itself this message to run its main loop after the messages that are already queued."""
 
 
 _PUMP = _Pump()
@@ -119,7 +119,7 @@ class _Superseded(ExpectedError):
 
 
 class RaftPeer(Actor):
-    """Drives the Raft core with this host's disk, network and clock, and applies committed entries to the store."""
+    """The peer drives the Raft core with this host's disk, network and clock, and applies committed entries."""
 
     mailbox_messages_max = 200_000
 

@@ -1,4 +1,4 @@
-"""The store as other actors use it: they commit, read, and mirror ranges of keys.
+"""Other actors use the store through this module, to commit commands, read keys, and mirror ranges of keys.
 
 A mirror reads a range, then follows it from the next revision.  When the peer restarts, the history is gone or the
 actor is too far behind, it reads the range again; the copy never goes back in time.
@@ -53,19 +53,22 @@ PAGE_KEYS = 10_000
 
 
 def to_json(value: Any) -> bytes:
-    """The stored form of Argosy's own records: canonical, so equal records are equal bytes."""
+    """Encode one of Argosy's own records for the store. The form is canonical, so equal records have equal bytes."""
     return json.dumps(value, sort_keys=True, separators=(",", ":")).encode()
 
 
 @dataclass(frozen=True, slots=True)
 class _Behind:
-    """Sent to itself: it is handled after the events that are already queued."""
+    """An actor sends itself this message in order to continue after the events that are already queued."""
 
     resume: Resume
 
 
 class Feed:
-    """The subscriber of a watch.  It stops at a half-full mailbox: a full one drops events unnoticed."""
+    """A feed passes a watch's events to an actor.
+
+    It stops when the actor's mailbox is half full, because a full one would drop events unnoticed.
+    """
 
     def __init__(self, owner: Actor, on_end: Callable[[bool], None]) -> None:
         """``on_end`` is called when no more events will come, with whether a voter has refused the watch."""
@@ -75,7 +78,7 @@ class Feed:
         self._has_stopped = False
 
     def offer(self, message: Watched | WatchEnded) -> bool:
-        """Pass events on; False if the actor has ended."""
+        """Pass events on unless the feed has stopped. Return False if the actor has ended."""
         if not self._has_stopped:
             if isinstance(message, WatchEnded):
                 self._stop(message.is_refused)
@@ -89,7 +92,7 @@ class Feed:
 
 
 class Follower(ABC, Generic[Items]):
-    """Reads the keys with a prefix for one actor, then follows their changes."""
+    """A follower reads the keys with a prefix for one actor, and then follows their changes."""
 
     items: Items
 
@@ -111,7 +114,7 @@ class Follower(ABC, Generic[Items]):
 
     @property
     def follows(self) -> bool:
-        """Whether it gets all events; it does not while the range is read."""
+        """Return whether the follower gets all events, which it does not while it reads the range."""
         return self._watch != 0
 
     def restart(self) -> None:
@@ -173,10 +176,10 @@ class Follower(ABC, Generic[Items]):
 
     @abstractmethod
     async def _read(self, attempt: int, page: int, feed: Feed) -> tuple[int, Items, Any]:
-        """The current revision, the range as of then, and the subscriber that passes its events to ``feed``."""
+        """Return the current revision, the range as of then, and the subscriber that passes its events to ``feed``."""
 
     def _is_obsolete(self, found: Items) -> bool:
-        """Whether what was read does not belong to the watch that has just begun."""
+        """Return whether the items that were read do not belong to the watch that has just begun."""
         return False
 
     def _take(self, events: list[Event]) -> None:
@@ -190,11 +193,11 @@ class Follower(ABC, Generic[Items]):
 
     @abstractmethod
     def _apply(self, change: Change) -> None:
-        """Make a change show in the items."""
+        """Apply a change to the items."""
 
 
 class Mirror(Follower[dict[bytes, Item]]):
-    """A local copy of all keys with a prefix, for one actor."""
+    """A mirror is one actor's local copy of all keys with a prefix."""
 
     def __init__(
         self,
@@ -205,8 +208,10 @@ class Mirror(Follower[dict[bytes, Item]]):
         is_single: bool = False,
         may_start_stale: bool = False,
     ) -> None:
-        """``is_single``: only the key ``prefix`` itself.  ``may_start_stale``: on a voter, the first copy is that of
-        its own replica, which needs no quorum; events then bring it up to date.
+        """Begin to mirror the keys with a prefix or, with ``is_single``, only the key ``prefix`` itself.
+
+        With ``may_start_stale``, a voter takes the first copy from its own replica, which needs no quorum. Events then
+        bring the copy up to date.
         """
         self.items = {}
         self._may_start_stale = may_start_stale
@@ -236,7 +241,7 @@ class Mirror(Follower[dict[bytes, Item]]):
 
 
 class ReplicaMirror(Follower[Mapping[bytes, Item]]):
-    """A mirror on a voter that copies nothing: it starts at once, however many keys it has."""
+    """This mirror reads a voter's replica instead of copying it, so it starts at once, however many keys it has."""
 
     def __init__(
         self, owner: StoreClient, prefix: bytes, on_reset: Callable[[Mapping[bytes, Item]], None], on_change: OnChange
@@ -250,7 +255,7 @@ class ReplicaMirror(Follower[Mapping[bytes, Item]]):
         return window.revision, window, window
 
     def _is_obsolete(self, found: Mapping[bytes, Item]) -> bool:
-        """A snapshot or a restart of the peer may have replaced the store."""
+        """Return whether a snapshot or a restart of the peer has replaced the store that was read."""
         replica = self._owner.raft_ref.view
         return replica is None or cast("Window", found).store is not replica.store
 
@@ -259,7 +264,7 @@ class ReplicaMirror(Follower[Mapping[bytes, Item]]):
 
 
 class StoreClient(Actor):
-    """An actor that uses the store; ``raft_ref`` is this host's peer."""
+    """This is the base of actors that use the store. ``raft_ref`` refers to this host's Raft peer."""
 
     def __init__(self, raft_ref: Any) -> None:
         super().__init__()
@@ -270,11 +275,11 @@ class StoreClient(Actor):
         self._early: dict[int, list[Event]] = {}  # of watches whose number has not arrived yet
 
     def change(self, command: list[Any], timeout: float = 5.0, term: int = 0) -> Wait[Any]:
-        """Commit a command and wait for its result; raises what the store or the peer refuses."""
+        """Return an awaitable that commits a command. It gives the result, or raises the store's or peer's refusal."""
         return self.ask(self.raft_ref, Propose(command, timeout, term), timeout + 1.0)
 
     def propose(self, command: list[Any], then: Then | None = None, timeout: float = 5.0, term: int = 0) -> None:
-        """Commit a command; ``then(result, error)`` in this actor's turn."""
+        """Commit a command, and call ``then(result, error)`` in this actor's turn."""
         message = Propose(command, timeout, term)
         self.ask_then(self.raft_ref, message, timeout + 1.0, then or (lambda value, error: None))
 
@@ -296,7 +301,10 @@ class StoreClient(Actor):
     def mirror_fleet(
         self, prefix: bytes, on_reset: Callable[[Mapping[bytes, Item]], None], on_change: OnChange
     ) -> Mirror | ReplicaMirror:
-        """As :meth:`mirror`, without a copy of the records of all units, which only voters may read."""
+        """Mirror a prefix as :meth:`mirror` does, but without a copy if it is in ``PER_UNIT``.
+
+        Only voters may read those prefixes.
+        """
         if prefix not in PER_UNIT:
             return self.mirror(prefix, on_reset, on_change)
         mirror = ReplicaMirror(self, prefix, on_reset, on_change)
@@ -316,7 +324,7 @@ class StoreClient(Actor):
         self._mirrors = []
 
     async def watch_events(self, message: Watch, deliver: Callable[[list[Event]], None]) -> tuple[int, list[Event]]:
-        """Begin a watch: its number, and the events that arrived before it.  Later ones go to ``deliver``."""
+        """Begin a watch, and return its number and the events that arrived first. Later ones go to ``deliver``."""
         self._watches_starting += 1
         try:
             answer: Watching = await self.ask(self.raft_ref, message, WATCH_S + 5.0)
@@ -361,5 +369,5 @@ class StoreClient(Actor):
 
 
 def is_refusal(error: BaseException | None, code: str) -> bool:
-    """Whether the store refused with this code."""
+    """Return whether an error is the store's refusal with this code."""
     return isinstance(error, StoreError) and error.code == code

@@ -79,7 +79,7 @@ _KILLED_S = 2.0
 
 
 class UnitManager(Actor):
-    """Keeps one unit in the state that its placement asks for, as far as the lease allows."""
+    """This actor keeps one unit in the state that its placement asks for, as far as the lease allows."""
 
     own_stats = True
     is_dismantled = True
@@ -122,7 +122,7 @@ class UnitManager(Actor):
 
     @property
     def service(self) -> Service | None:
-        """The unit's state machine, or None if its unit file is invalid or not known yet."""
+        """Return the unit's state machine, or None if its unit file is invalid or not known yet."""
         return self._executor.service
 
     @service.setter
@@ -151,7 +151,7 @@ class UnitManager(Actor):
 
     @property
     def is_in_front(self) -> bool:
-        """Whether this actor stands for the unit. Of two sides, the machine gives its path to the one that serves."""
+        """Return whether this actor stands for the unit. Of two sides, the one that serves gets the unit's path."""
         return not side_of(self.actor_ref.path)
 
     def metrics(self) -> Iterator[Sample]:
@@ -193,12 +193,12 @@ class UnitManager(Actor):
 
     @property
     def _spec(self) -> UnitSpec | None:
-        """The parsed unit file, or None if it is invalid or not known yet."""
+        """Return the parsed unit file, or None if it is invalid or not known yet."""
         return self.service.spec if self.service is not None else None
 
     @property
     def _runner(self) -> workloads.Runner | None:
-        """The process runner or the container engine that runs this unit, or None if it needs an engine and has none.
+        """Return the process runner or the container engine of this unit, or None if it needs an engine and has none.
 
         Without a unit file, the choice depends on whether a container of the unit exists.
         """
@@ -210,7 +210,7 @@ class UnitManager(Actor):
 
     @property
     def _obeys_lease(self) -> bool:
-        """Whether the unit must stop when the machine loses its lease.
+        """Return whether the unit must stop when the machine loses its lease.
 
         A unit without replicated volumes is exempt if its file has ``OnPartition=keep``, or if the scheduler has chosen
         that as its default. A unit whose file or placement is unknown must stop, because that is the safe choice.
@@ -221,7 +221,7 @@ class UnitManager(Actor):
 
     @property
     def _keeps_volumes(self) -> bool:
-        """Whether each container of the unit inherits the anonymous volumes of the previous one, as under Compose.
+        """Return whether each container of the unit inherits the previous one's anonymous volumes, as under Compose.
 
         This applies to the services of applications, but not to jobs.
         """

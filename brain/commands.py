@@ -1,4 +1,4 @@
-"""The commands of the store: a constructor for each, and views that read them by name.
+"""This module has a constructor for each command of the store, and views that read a command's arguments by name.
 
 A command is a plain list, ``[name, argument, ...]``, because that is what the log and the messages between hosts
 hold.  This module alone knows the positions; ``brain/shapes.py`` checks them before a command is applied.  Hosts of
@@ -47,7 +47,7 @@ V2_CAD: Final = "v2_cad"
 
 
 class Options(NamedTuple):
-    """The options of a range read; the default is every key, at the current revision, sorted by key."""
+    """These are the options of a range read. By default it returns every key, at the current revision, in key order."""
 
     revision: int = 0
     limit: int = 0
@@ -76,7 +76,7 @@ def put_leased(key: bytes, value: bytes | None, lease: int | None) -> Operation:
 
 
 def with_value(operation: Operation, value: bytes) -> Operation:
-    """The same put with another value."""
+    """Return the same put with another value."""
     return Operation(Command([PUT, operation[1], value, *operation[3:]]))
 
 
@@ -91,12 +91,12 @@ def delete_range(key: bytes, end: bytes | None) -> Operation:
 
 
 def client_delete(key: bytes, end: bytes | None) -> Command:
-    """:func:`delete_range` for a client of the etcd APIs: it spares Argosy's own keys."""
+    """Delete a range as :func:`delete_range` does, for a client of the etcd APIs. Argosy's own keys are spared."""
     return Command([DELETE, key, end, True])
 
 
 def get(key: bytes, end: bytes | None = None, options: Options | None = None) -> Operation:
-    """Read a key or a range.  Valid only inside a transaction."""
+    """Read a key or a range. This is valid only inside a transaction."""
     return Operation(Command([RANGE, key, end] if options is None else [RANGE, key, end, [*options]]))
 
 
@@ -106,14 +106,14 @@ def txn(compares: Iterable[Compare], success: Iterable[Operation], failure: Iter
 
 
 def client_txn(compares: Iterable[Compare], success: Iterable[Operation], failure: Iterable[Operation] = ()) -> Command:
-    """:func:`txn` for a client of the etcd APIs: it neither sees nor changes Argosy's own keys."""
+    """Run a :func:`txn` for a client of the etcd APIs, which neither sees nor changes Argosy's own keys."""
     return Command([TXN, [*compares], [*success], [*failure], True])
 
 
 def long_txn(
     compares: Iterable[Compare], success: Iterable[Operation], failure: Iterable[Operation], operations_max: int
 ) -> Command:
-    """:func:`client_txn` with a higher limit of operations.  Version 0.2.0 does not know this command."""
+    """Run a :func:`client_txn` with a higher limit of operations. Version 0.2.0 does not know this command."""
     return Command([LONG_TXN, [*compares], [*success], [*failure], True, operations_max])
 
 
@@ -123,22 +123,22 @@ def compare(key: bytes, target: Target, operator: Operator, operand: bytes | int
 
 
 def compare_range(key: bytes, end: bytes | None, target: Target, operator: Operator, operand: bytes | int) -> Compare:
-    """:func:`compare` for every key of a range; ``end`` is as in :func:`delete_range`."""
+    """Apply :func:`compare` to every key of a range. ``end`` is as in :func:`delete_range`."""
     return Compare([key, target, operator, operand, end])
 
 
 def modified_at(key: bytes, revision: int) -> Compare:
-    """Holds if the key was last written at this revision; for 0, if it does not exist."""
+    """Require that the key was last written at this revision or, for 0, that it does not exist."""
     return Compare([key, "mod", "=", revision])
 
 
 def created_at(key: bytes, revision: int) -> Compare:
-    """Holds if the key was created at this revision; for 0, if it does not exist."""
+    """Require that the key was created at this revision or, for 0, that it does not exist."""
     return Compare([key, "create", "=", revision])
 
 
 def absent(key: bytes) -> Compare:
-    """Holds if the key does not exist."""
+    """Require that the key does not exist."""
     return Compare([key, "version", "=", 0])
 
 
@@ -146,7 +146,7 @@ def absent(key: bytes) -> Compare:
 
 
 def compact(revision: int, inclusive: bool = False) -> Command:
-    """Drop the history before a revision; ``inclusive``: also the events of that revision."""
+    """Drop the history before a revision. With ``inclusive``, also drop the events of that revision."""
     return Command([COMPACT, revision, True] if inclusive else [COMPACT, revision])
 
 
@@ -171,7 +171,7 @@ def lease_revoke(leases: Iterable[int]) -> Command:
 
 
 def client_lease_revoke(leases: Iterable[int]) -> Command:
-    """:func:`lease_revoke` for a client of the etcd APIs: it spares Argosy's own leases."""
+    """Revoke leases as :func:`lease_revoke` does, for a client of the etcd APIs. Argosy's own leases are spared."""
     return Command([LEASE_REVOKE, [*leases], True])
 
 
@@ -179,36 +179,36 @@ def client_lease_revoke(leases: Iterable[int]) -> Command:
 
 
 def v2_set(path: str, value: bytes, ttl_ms: int | None, directory: bool, refresh: bool | None = None) -> Command:
-    """PUT without conditions.  A ``refresh`` of None is left out of the command, and means False."""
+    """Set a node, as a PUT without conditions does. A ``refresh`` of None is left out, and means False."""
     if refresh is None:
         return Command([V2_SET, path, value, ttl_ms, directory])
     return Command([V2_SET, path, value, ttl_ms, directory, refresh])
 
 
 def v2_create(path: str, value: bytes, ttl_ms: int | None, directory: bool, in_order: bool) -> Command:
-    """PUT with ``prevExist=false``; ``in_order``: POST."""
+    """Create a node, as a PUT with ``prevExist=false`` does or, with ``in_order``, as a POST does."""
     return Command([V2_CREATE, path, value, ttl_ms, directory, in_order])
 
 
 def v2_update(path: str, value: bytes | None, ttl_ms: int | None, refresh: bool) -> Command:
-    """PUT with ``prevExist=true``."""
+    """Update an existing node, as a PUT with ``prevExist=true`` does."""
     return Command([V2_UPDATE, path, value, ttl_ms, refresh])
 
 
 def v2_compare_and_swap(
     path: str, value: bytes, ttl_ms: int | None, prev_value: bytes | None, prev_index: int, refresh: bool
 ) -> Command:
-    """PUT with ``prevValue`` or ``prevIndex``."""
+    """Update a node on a condition, as a PUT with ``prevValue`` or ``prevIndex`` does."""
     return Command([V2_CAS, path, value, ttl_ms, prev_value, prev_index, refresh])
 
 
 def v2_delete(path: str, directory: bool, recursive: bool) -> Command:
-    """DELETE without conditions."""
+    """Delete a node, as a DELETE without conditions does."""
     return Command([V2_DELETE, path, directory, recursive])
 
 
 def v2_compare_and_delete(path: str, prev_value: bytes | None, prev_index: int) -> Command:
-    """DELETE with ``prevValue`` or ``prevIndex``."""
+    """Delete a node on a condition, as a DELETE with ``prevValue`` or ``prevIndex`` does."""
     return Command([V2_CAD, path, prev_value, prev_index])
 
 
@@ -218,7 +218,7 @@ def expire() -> Command:
 
 
 def locksmith(change: Command) -> Command:
-    """A v2 command on locksmith's semaphore, followed by the same change of the reboot lock."""
+    """Apply a v2 command to locksmith's semaphore, and then make the same change to the reboot lock."""
     return Command([LOCKSMITH, change])
 
 
@@ -274,7 +274,7 @@ def auth_batch(changes: Iterable[AuthChange]) -> Command:
 
 
 def auth_enable(secret: str, guest: bool) -> AuthChange:
-    """Turn authentication on.  ``secret`` signs tokens; ``guest``: create v2's guest role if it is missing."""
+    """Turn authentication on. ``secret`` signs tokens. With ``guest``, create v2's guest role if it is missing."""
     return AuthChange(["enable", {"secret": secret, "guest": guest}])
 
 
@@ -351,19 +351,19 @@ def role_revoke(name: str, key: bytes, end: bytes | None, right: str | None = No
 
 
 def name_of(command: list[Any]) -> str:
-    """The name of a command or an operation, such as :data:`PUT`; empty if it does not start with a string."""
+    """Return the name of a command or an operation, such as :data:`PUT`, or an empty string if it has none."""
     name = command[0]
     return name if type(name) is str else ""
 
 
 def key_of(operation: list[Any]) -> bytes:
-    """The key of a put, or the first key of a delete or a get."""
+    """Return the key of a put, or the first key of a delete or a get."""
     key: bytes = operation[1]
     return key
 
 
 class PutView:
-    """The arguments of a put; see :func:`put_leased`."""
+    """This view names the arguments of :func:`put` and :func:`put_leased`."""
 
     __slots__ = ("key", "lease", "value")
 
@@ -374,7 +374,7 @@ class PutView:
 
 
 class DeleteView:
-    """The arguments of a delete; see :func:`delete_range`."""
+    """This view names the arguments of :func:`delete` and :func:`delete_range`."""
 
     __slots__ = ("end", "key")
 
@@ -384,7 +384,7 @@ class DeleteView:
 
 
 class GetView:
-    """The arguments of :func:`get`."""
+    """This view names the arguments of :func:`get`."""
 
     __slots__ = ("end", "key", "options")
 
@@ -395,7 +395,7 @@ class GetView:
 
 
 class TxnView:
-    """The arguments of a transaction.  The lists are those of the command, not copies."""
+    """This view names the arguments of a transaction. Its lists are those of the command, not copies."""
 
     __slots__ = ("compares", "failure", "success")
 
@@ -406,12 +406,12 @@ class TxnView:
 
     @property
     def size(self) -> int:
-        """The number of comparisons and operations, without those of nested transactions."""
+        """Return the number of comparisons and operations, without those of nested transactions."""
         return len(self.compares) + len(self.success) + len(self.failure)
 
 
 class CompareView:
-    """The arguments of a comparison; see :func:`compare_range`."""
+    """This view names the arguments of :func:`compare` and :func:`compare_range`."""
 
     __slots__ = ("end", "key", "operand", "operator", "target")
 
@@ -424,7 +424,7 @@ class CompareView:
 
 
 class LeaseGrantView:
-    """The arguments of :func:`lease_grant`."""
+    """This view names the arguments of :func:`lease_grant`."""
 
     __slots__ = ("lease", "ttl_ms")
 
@@ -434,7 +434,7 @@ class LeaseGrantView:
 
 
 class LeaseRevokeView:
-    """The arguments of :func:`lease_revoke`."""
+    """This view names the arguments of :func:`lease_revoke`."""
 
     __slots__ = ("leases",)
 
@@ -443,7 +443,7 @@ class LeaseRevokeView:
 
 
 class LockView:
-    """The arguments of a command of the reboot lock; ``brain/locks.py`` checks those of its verb."""
+    """This view names the arguments of a command of the reboot lock. ``brain/locks.py`` checks those of its verb."""
 
     __slots__ = ("arguments", "group", "verb")
 
@@ -454,7 +454,7 @@ class LockView:
 
 
 class AuthView:
-    """The arguments of :func:`auth` or :func:`auth_batch`; ``brain/auth.py`` checks those of its verb."""
+    """This view names the arguments of a change of users or roles. ``brain/auth.py`` checks those of its verb."""
 
     __slots__ = ("arguments", "verb")
 

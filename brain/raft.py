@@ -1,6 +1,6 @@
-"""Raft as a pure state machine: messages and ticks in, one :class:`Ready` out.
+"""This is Raft as a pure state machine. It takes messages and ticks, and returns its requests in a :class:`Ready`.
 
-Responsible for elections, log replication, commitment, linearizable read points and
+It implements elections, log replication, commitment, linearizable read points and
 membership, as in Ongaro's dissertation (chapters 3, 4, 6, 9) with PreVote (9.6) and
 CheckQuorum.  It does no I/O and reads no clock: the actor around it carries out each ``Ready``
 in this order:
@@ -56,7 +56,7 @@ _SHORT_REPLIES_MAX: Final = 20
 
 
 class Raft:
-    """One peer.  ``draw(n)`` gives a random number in [0, n) for election timeouts."""
+    """This is the state of one peer. ``draw(n)`` returns a random number in [0, n) for election timeouts."""
 
     def __init__(
         self,
@@ -140,7 +140,7 @@ class Raft:
         self.election_ticks = ticks
 
     def unreachable(self, peer: str) -> None:
-        """The link to ``peer`` was lost: if it leads, start an election soon, not after the whole timeout.
+        """Handle a lost link to ``peer``. If it leads, start an election soon instead of after the whole timeout.
 
         Peers that still hear from the leader refuse the pre-vote, so one broken link does not depose it.  All
         followers notice at the same moment, and take turns by their ids.
@@ -156,7 +156,7 @@ class Raft:
         self._timeout = self._elapsed + min(turn, self.settings.lost_link_ticks)
 
     def heard_from(self, peer: str, term: int) -> None:
-        """A heartbeat or its reply has arrived, and waits to be handled: the peer counts as reachable."""
+        """Count a peer as reachable, because its heartbeat or its reply has arrived and waits to be handled."""
         if term != self.term:
             return
         if self.role is Role.FOLLOWER and peer == self.leader:
@@ -183,10 +183,9 @@ class Raft:
             self._step_candidate(m)
 
     def propose(self, datas: list[bytes]) -> int:
-        """Append commands; returns the index of the first.  Leader only.
+        """Append commands to the leader's log, and return the index of the first.
 
-        Raises :class:`NotLeaderError` or :class:`ProposalDroppedError`; then nothing was
-        appended.
+        If this raises :class:`NotLeaderError` or :class:`ProposalDroppedError`, nothing was appended.
         """
         return self._append([(self.term, EntryKind.COMMAND, data) for data in datas])
 
@@ -206,14 +205,14 @@ class Raft:
         self._announce_commit()
 
     def note_client(self) -> None:
-        """A client uses this peer's store, so the leader must not hold back its entries."""
+        """Note that a client uses this peer's store, so that the leader does not hold back its entries."""
         self._idle_ticks = 0
 
     def propose_config(self, config: Config) -> int:
-        """Start a membership change to ``config``; returns the index of its entry.
+        """Start a membership change to ``config``, and return the index of its entry.
 
-        A change of voters goes through a joint configuration (4.3) that the leader leaves
-        by itself.  One change at a time: raises :class:`ProposalDroppedError` otherwise.
+        A change of voters goes through a joint configuration (4.3) that the leader leaves by itself. While another
+        change is under way, this raises :class:`ProposalDroppedError`.
         """
         if self.role is not Role.LEADER:
             raise NotLeaderError(self.leader)
@@ -226,7 +225,7 @@ class Raft:
         return self._append([(self.term, EntryKind.CONFIG, encode(target.dump()))])
 
     def forget_progress(self, member: str) -> None:
-        """A member has lost its log: reset its progress."""
+        """Reset the progress of a member that has lost its log."""
         if member in self.progress:
             self.progress[member] = Progress(self.log.last_index + 1)
 
@@ -245,16 +244,16 @@ class Raft:
 
     @property
     def config_index(self) -> int:
-        """The log index of the configuration in force, or of the snapshot that contained it."""
+        """Return the log index of the configuration in force, or of the snapshot that contained it."""
         return self._configs[-1][0]
 
     @property
     def hears_leader(self) -> bool:
-        """Whether this peer leads, or has recently heard from a leader."""
+        """Return whether this peer leads, or has recently heard from a leader."""
         return bool(self.leader) and (self.role is Role.LEADER or self._elapsed < self.election_ticks)
 
     def config_at(self, index: int) -> Config:
-        """The configuration at an index, for a snapshot up to there."""
+        """Return the configuration that was in force at an index, for a snapshot up to there."""
         return next(config for at, config in reversed(self._configs) if at <= index)
 
     def _find_configs(self, first_index: int) -> None:
@@ -294,16 +293,16 @@ class Raft:
 
     @property
     def handing_over(self) -> bool:
-        """Whether leadership is being transferred; until that succeeds or fails nothing is appended."""
+        """Return whether leadership is being transferred. Nothing is appended until that succeeds or fails."""
         return bool(self._transfer_to)
 
     def applied(self, index: int) -> None:
-        """The actor has applied everything up to ``index``."""
+        """Note that the actor has applied everything up to ``index``."""
         self.log.applied = index
         self._leave_joint()
 
     def _leave_joint(self) -> None:
-        """The second half of a change of voters (4.3), once the joint half is applied."""
+        """Append the second half of a change of voters (4.3), once the joint configuration is applied."""
         if (
             self.role is Role.LEADER
             and self.config.outgoing
@@ -314,7 +313,7 @@ class Raft:
             self._append([(self.term, EntryKind.CONFIG, encode(leave.dump()))], bounded=False)
 
     def apply_config(self, data: bytes) -> Config:
-        """Handle a committed configuration entry, which is already in force; returns the configuration."""
+        """Handle a committed configuration entry, which is already in force, and return its configuration."""
         config = Config.load(decode(data))
         left_out = not config.may_lead(self.id) and not self.config.may_lead(self.id)
         if self.role is Role.LEADER and left_out:  # unless the entry is old and it was added again since
@@ -324,7 +323,7 @@ class Raft:
         return config
 
     def restored(self, index: int, term: int, config: Config, leader: str) -> None:
-        """A snapshot up to ``index`` has been installed and is durable."""
+        """Continue from a snapshot up to ``index``, which has been installed and is on disk."""
         self.log.restore(index, term)
         self._applied_handed = index
         kept = [pair for pair in self._configs if index < pair[0] <= self.log.last_index]
@@ -334,7 +333,7 @@ class Raft:
         self._after_sync.append(Message(Kind.APPEND_REPLY, self.id, leader, self.term, index=index))
 
     def snapshot_sent(self, peer: str, index: int, ok: bool) -> None:
-        """The actor has finished (or failed) sending a snapshot to ``peer``."""
+        """Resume replication to ``peer`` after the actor has sent it a snapshot, or has failed to."""
         progress = self.progress.get(peer)
         if progress is None or progress.state != "snapshot":
             return
@@ -345,13 +344,13 @@ class Raft:
             self._send_append(peer)
 
     def persisted(self, hard_state: HardState | None, last_index: int, last_term: int) -> None:
-        """Everything of a Ready is on disk; call before its ``after_sync`` is sent."""
+        """Note that everything in a ``Ready`` is on disk. Call this before sending its ``after_sync``."""
         if last_index:
             self.log.stabilise(last_index, last_term)
 
     @property
     def has_ready(self) -> bool:
-        """Whether :meth:`ready` would return anything."""
+        """Return whether :meth:`ready` would return anything."""
         return bool(
             self._messages
             or self._after_sync
@@ -366,7 +365,7 @@ class Raft:
         return self.term != self._saved.term or self.vote != self._saved.vote
 
     def ready(self) -> Ready:
-        """Everything to be done since the last call; each item is returned once."""
+        """Return the work that has come up since the last call. Each item is returned only once."""
         out = Ready(self._messages, self._after_sync, self._reads_done, self._snapshots)
         self._messages = []
         self._after_sync = []
@@ -414,7 +413,7 @@ class Raft:
     # -- terms and roles -----------------------------------------------------------------
 
     def _ignores_disturbance(self, m: Message) -> bool:
-        """A peer that hears from its leader ignores candidates (9.6)."""
+        """Return whether a message is a request for a vote that is ignored, because the leader is still heard (9.6)."""
         return (
             m.kind in (Kind.VOTE, Kind.PRE_VOTE)
             and not m.context  # set when leadership is being transferred on purpose
@@ -460,7 +459,7 @@ class Raft:
         self.progress = {}
 
     def _campaign(self, pre: bool, forced: bool = False) -> None:
-        """Start an election; ``pre`` first asks whether it could be won (9.6)."""
+        """Start an election. With ``pre``, only ask whether it could be won (9.6)."""
         term = self.term + 1
         if pre:
             self._elapsed = 0
@@ -484,13 +483,13 @@ class Raft:
             self._after_sync.extend(requests)
 
     def _vote_requests(self, kind: int, term: int, forced: bool) -> list[Message]:
-        """Requests to the voters that have not answered."""
+        """Return a request for each voter that has not answered."""
         last = self.log.last_index
         last_term = self.log.last_term
         return [Message(kind, self.id, peer, term, last, last_term, context=int(forced)) for peer in self._unheard()]
 
     def _unheard(self) -> list[str]:
-        """The other voters that have not answered in this election."""
+        """Return the other voters that have not answered in this election."""
         return sorted(peer for peer in self._voting() if peer != self.id and peer not in self._votes)
 
     def _become_leader(self) -> None:
@@ -652,9 +651,10 @@ class Raft:
             self._finish_read_round()
 
     def _on_received(self, m: Message, progress: Progress) -> None:
-        """A follower whose disk stalls has received entries up to ``index``, and has written those up to ``commit``.
+        """Handle the report of a follower with a stalled disk.
 
-        They do not count for a quorum, but show that its log agrees, so it is no longer probed.
+        It has received the entries up to ``index``, and written those up to ``commit``. Received entries do not count
+        for a quorum, but show that its log agrees, so it is no longer probed.
         """
         progress.durable = max(progress.durable, m.commit)
         if progress.state == "probe" and progress.match <= m.index <= self.log.last_index:
@@ -722,7 +722,7 @@ class Raft:
             self._send_append(to)
 
     def _choose_quick(self, committed: int) -> None:
-        """The followers that were needed for this commit get the next entries at once."""
+        """Choose the followers that get the next entries at once: those that were needed for this commit."""
         ahead = [peer for peer, progress in self.progress.items() if progress.match >= committed]
         if ahead == self._write_quick:
             return

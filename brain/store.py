@@ -1,4 +1,4 @@
-"""The replicated state machine: a keyspace, and the commands that change it.
+"""The store is the replicated state machine. It consists of a keyspace and the commands that change it.
 
 Every peer applies every committed command here, in the same order, and must get the same result: it depends
 on nothing but the command and the state.  Commands are applied again at every start, so one that raises
@@ -35,7 +35,7 @@ logger = logging.getLogger("argosy.store")
 
 
 class CommandHandler:
-    """A command of the store: its function, and the checks of its arguments."""
+    """A handler has the function that applies a command, and the checks of that command's arguments."""
 
     def __init__(
         self, function: Callable[..., Any], arguments: tuple[Check, ...] = (), optional_count: int = 0
@@ -45,7 +45,7 @@ class CommandHandler:
         self.optional_count = optional_count  # trailing arguments that may be omitted
 
     def accepts(self, arguments: list[Any]) -> bool:
-        """Whether the command may have these arguments."""
+        """Return whether these arguments have the right number and types."""
         checks = self.arguments
         if not len(checks) - self.optional_count <= len(arguments) <= len(checks):
             return False
@@ -56,10 +56,10 @@ class CommandHandler:
 
 
 class Store(Keyspace):
-    """A keyspace that applies commands, and can write itself out as the records of a snapshot."""
+    """The store is a keyspace that applies commands, and can write itself out as the records of a snapshot."""
 
     def apply(self, now_ms: int, command: list[Any]) -> tuple[Any, list[Event]]:
-        """Apply one command at log time ``now_ms``; returns (result, new events).
+        """Apply one command at log time ``now_ms``, and return its result and the new events.
 
         A refused command returns its :class:`StoreError` as the result and changes nothing.
         """
@@ -91,7 +91,7 @@ class Store(Keyspace):
         return result, fresh
 
     def dump(self) -> Iterator[bytes]:
-        """The state as CBOR records, as of now; see ``brain/image.py``."""
+        """Return the current state as CBOR records, in the format of ``brain/image.py``."""
         return Image(self).records()
 
 
@@ -103,12 +103,12 @@ def _locksmith(store: Store, command: list[Any]) -> Any:
 
 
 def _change_of_tree(value: Any) -> bool:
-    """Whether a value is a command that changes a path of the v2 tree."""
+    """Return whether a value is a command that changes a path of the v2 tree."""
     return is_well_formed(value) and commands.name_of(value).startswith("v2_")
 
 
 def is_well_formed(value: Any) -> bool:
-    """Whether a value is a command whose arguments have the right types, so that a view can read it."""
+    """Return whether a value is a command whose arguments have the right types, so that a view can read it."""
     if type(value) is not list or not value:
         return False
     handler = COMMANDS.get(commands.name_of(value))

@@ -1,4 +1,4 @@
-"""The state machine of a service, modeled on systemd's. It is pure: it starts no process and reads no clock.
+"""This is the state machine of a service, modeled on systemd's. It is pure: it starts no process and reads no clock.
 
 :class:`Service` takes events, such as a request to start, the end of a command or an expired timer. It returns the
 actions that the caller must carry out, such as running a command, sending a signal or setting a timer. The sub-states,
@@ -53,7 +53,7 @@ _COMMANDS = {
 
 @dataclass(slots=True)
 class Service:
-    """The state of one service. Each event method returns the actions that the caller must carry out, in order."""
+    """This holds the state of a service. Each event method returns the actions that the caller must take, in order."""
 
     spec: UnitSpec
     sub: Sub = Sub.DEAD
@@ -85,17 +85,17 @@ class Service:
 
     @property
     def active(self) -> str:
-        """The high-level state, as in the ACTIVE column of ``systemctl``: ``active``, ``failed`` and so on."""
+        """Return the high-level state, as in the ACTIVE column of ``systemctl``, such as ``active`` or ``failed``."""
         return ACTIVE[self.sub]
 
     @property
     def is_idle(self) -> bool:
-        """Whether the service is stopped, and will not restart by itself."""
+        """Return whether the service is stopped, and will not restart by itself."""
         return self.sub in (Sub.DEAD, Sub.FAILED)
 
     @property
     def is_up(self) -> bool:
-        """Whether the service has finished starting, and is running or reloading."""
+        """Return whether the service has finished starting, and is running or reloading."""
         return self.sub in (Sub.RUNNING, Sub.RELOAD)
 
     def start(self, now: float) -> list[Action]:
@@ -471,7 +471,7 @@ class Service:
 
     @property
     def _stop_command_sec(self) -> float:
-        """The timeout of ``ExecStop=`` and ``ExecStopPost=``, which a container's ``StopTimeout=`` does not shorten."""
+        """Return the timeout of ``ExecStop=`` and ``ExecStopPost=``, which ``StopTimeout=`` does not shorten."""
         container = self.spec.container
         return self.spec.timeout_stop_sec if container is None else container.stop_commands_timeout
 

@@ -1,4 +1,4 @@
-"""The base class of all actors: a ``pykka.Actor`` with a bounded mailbox that runs on a shared dispatcher.
+"""All actors derive from :class:`Actor`, a ``pykka.Actor`` with a bounded mailbox that runs on a shared dispatcher.
 
 An actor handles one message at a time, changes only its own state, and sends messages to other actors. It has no thread
 of its own. The dispatcher gives it a *turn* whenever its mailbox has work, and its handlers, timers and callbacks all
@@ -64,7 +64,7 @@ def handles(*types: type) -> Callable[[F], F]:
 
 
 class Actor(pykka.Actor):
-    """The base class of every Argosy actor. It handles one message at a time, in turns given by a shared dispatcher.
+    """An actor handles one message at a time, in turns that a shared dispatcher gives it.
 
     A subclass marks its handlers with :func:`handles`, and may override the class attributes below.
     """
@@ -170,24 +170,24 @@ class Actor(pykka.Actor):
 
     @property
     def actor_ref(self) -> Ref:
-        """The reference through which others send messages to this actor. It stays valid when the actor restarts."""
+        """Return the reference through which others send messages to this actor. It stays valid across restarts."""
         return self.actor_inbox.ref  # type: ignore[no-any-return]
 
     @property
     def actor_urn(self) -> str:  # type: ignore[override]
-        """A URN that identifies this actor uniquely, also across processes."""
+        """Return a URN that identifies this actor uniquely, also across processes."""
         return urn(self.actor_inbox)
 
     @property
     def actor_stopped(self) -> Stopped:  # type: ignore[override]
-        """An event-like flag that is set once the actor has stopped."""
+        """Return an event-like flag that is set once the actor has stopped."""
         return Stopped(self.actor_inbox)
 
     # -- for subclasses ---------------------------------------------------------------
 
     @property
     def path(self) -> str:
-        """The actor's path, in the form ``machine/name``, by which logs and listings identify it."""
+        """Return the actor's path, in the form ``machine/name``, by which logs and listings identify it."""
         return self.actor_inbox.path
 
     def now(self) -> float:

@@ -1,4 +1,4 @@
-"""The life cycle of an actor: it handles messages, fails, is restarted, stops, and others are told of its end.
+"""A mailbox runs the life cycle of an actor: it delivers messages, restarts the actor, and announces its end.
 
 The mailbox is Pykka's actor inbox, and outlives restarts of its actor. At most one dispatcher thread runs it at a time,
 so an actor never handles two messages at once. It is bounded, and counts the messages that it drops. A sender that
@@ -51,20 +51,20 @@ def _stop_all() -> None:
 
 
 class Supervisor(Protocol):
-    """Creates a failed actor again, or gives up."""
+    """A supervisor creates a failed actor again, or gives up on it."""
 
     def create(self, mailbox: Mailbox) -> Any:
         """Create a new actor for the mailbox."""
 
     def child_failed(self, mailbox: Mailbox, error: BaseException) -> None:
-        """The actor behind the mailbox has failed."""
+        """Handle the failure of the actor behind the mailbox."""
 
     def forget(self, mailbox: Mailbox) -> None:
-        """The actor behind the mailbox has ended for good."""
+        """Forget the actor behind the mailbox, which has ended for good."""
 
 
 class Mailbox(Inbox):
-    """Queue and life cycle of one actor; implements Pykka's ``ActorInbox``."""
+    """A mailbox queues the messages of one actor and runs its life cycle. It implements Pykka's ``ActorInbox``."""
 
     __slots__ = (
         "_suspended",
@@ -112,7 +112,7 @@ class Mailbox(Inbox):
 
     @property
     def suspended(self) -> bool:
-        """Whether messages wait for something else, such as a restart; actions do not."""
+        """Return whether messages are held back, as before a restart. Actions run all the same."""
         return self._suspended
 
     @suspended.setter
@@ -123,7 +123,7 @@ class Mailbox(Inbox):
     # -- running -----------------------------------------------------------------
 
     def run(self, budget: int, turn: Turn) -> None:
-        """Handle at most ``budget`` messages; called by the dispatcher only, which sets ``turn.now``."""
+        """Give the actor one turn of at most ``budget`` messages. The dispatcher sets ``turn.now`` and calls this."""
         previous = turn.mailbox
         begun = turn.now
         turn.mailbox = self
@@ -149,7 +149,10 @@ class Mailbox(Inbox):
                 self.wake()
 
     def _handle(self, budget: int, until: float) -> int:
-        """Handle messages until there are no more of them, or something else comes first; how many."""
+        """Run queued actions and handle messages, and return how many.
+
+        This ends when nothing is left to do, the budget is used up, or the clock has passed ``until``.
+        """
         queue = self.user
         take = self.take
         actor = self.actor
@@ -193,7 +196,7 @@ class Mailbox(Inbox):
         return budget
 
     def _act(self) -> bool:
-        """Run the next action; False if there is none, and messages have to wait."""
+        """Run the next action, if there is one. Return False if there is none and messages are held back."""
         if self.closed or not self.actions:
             self._look_again()
             return not self.urgent
@@ -208,7 +211,7 @@ class Mailbox(Inbox):
         return True
 
     def _look_again(self) -> None:
-        """Clear the flag first: an action that another thread adds meanwhile sets it again."""
+        """Recompute ``urgent``. Clear it first, so that an action which another thread adds meanwhile is not missed."""
         self.urgent = False
         if self.actions or self._suspended or self.closed:
             self.urgent = True
@@ -223,7 +226,7 @@ class Mailbox(Inbox):
             self._fail_hard(sys.exc_info())
 
     def start(self, coroutine: Coroutine[Any, Any, Any], reply_to: Any = None) -> None:
-        """Run a coroutine of the actor, now until it waits; see :mod:`kernel.task`."""
+        """Run a coroutine of the actor up to its first suspension. See :mod:`kernel.task`."""
         Task(coroutine, self, reply_to).step()
 
     def _answer(self, message: Any, reply_to: Any) -> None:
@@ -250,7 +253,7 @@ class Mailbox(Inbox):
     # -- failing -----------------------------------------------------------------
 
     def _fail_hard(self, exc_info: Any) -> None:
-        """After a BaseException, a supervised actor fails alone; otherwise all actors stop, as in Pykka."""
+        """Handle a ``BaseException``. A supervised actor fails alone; any other stops all actors, as in Pykka."""
         if self.supervision is not None:
             self._fail(exc_info, during="BaseException")
             return
@@ -289,7 +292,7 @@ class Mailbox(Inbox):
             supervision.child_failed(self, exc_info[1])
 
     def restart(self) -> None:
-        """Create the actor again behind the same reference; queued messages are kept."""
+        """Create the actor again behind the same reference, and keep its queued messages."""
         if self.closed:
             return
         self._discard_life()
@@ -336,7 +339,7 @@ class Mailbox(Inbox):
     # -- ending ------------------------------------------------------------------
 
     def mark_stopped(self) -> None:
-        """Pykka's flag; wakes the threads that wait for it."""
+        """Set Pykka's ``actor_stopped`` flag, and wake the threads that wait for it."""
         self.stopped = True
         if self.stop_event is not None:
             self.stop_event.set()
@@ -347,7 +350,7 @@ class Mailbox(Inbox):
             self.actor._stop()
 
     def close(self, reason: str) -> None:
-        """The end of the actor: exactly one notice to each watcher, then dead letters."""
+        """End the actor for good. Each watcher is told exactly once, and remaining messages become dead letters."""
         was_awake = self.awake
         if not self.shut():
             return
@@ -368,7 +371,7 @@ class Mailbox(Inbox):
             self.bury_all()
 
     def watch(self, watcher: Mailbox) -> None:
-        """Tell ``watcher`` when this actor ends; at once if it has ended."""
+        """Tell ``watcher`` when this actor ends, or at once if it has already ended."""
         with lock:
             if not self.closed:
                 if self.watchers is None:

@@ -1,8 +1,7 @@
-"""Restarts failed actors: one-for-one supervision with an intensity limit, then escalation.
+"""Supervision restarts failed actors one by one, and escalates if one fails too often, as in Erlang/OTP.
 
-Modelled on Erlang/OTP supervisors.  A child that fails is restarted behind the same
-reference; more than ``restarts`` failures within ``within`` seconds fail its parent in
-turn, and the root's failure ends the host process.
+A child that fails is restarted behind the same reference. After more than ``restarts`` failures in ``within`` seconds,
+it ends and its parent fails. If it has no supervised parent, the host process ends.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from .registry import unregister
 
 @dataclass(frozen=True, slots=True)
 class RestartLimit:
-    """At most ``restarts`` in any ``within`` seconds; ``backoff`` seconds before each."""
+    """An actor may restart ``restarts`` times in any ``within`` seconds, and waits ``backoff`` seconds before each."""
 
     restarts: int = 10
     within: float = 10.0
@@ -28,17 +27,17 @@ class Escalated(Exception):
 
 
 class Host(Protocol):
-    """The system of actors, as supervision needs it."""
+    """This is the part of the actor system that supervision needs."""
 
     def fatal(self, error: BaseException) -> None:
-        """An actor without a parent has failed beyond its limit."""
+        """Handle an actor that has exceeded its restart limit and has no supervised parent."""
 
     def forget(self, mailbox: Mailbox) -> None:
-        """An actor has ended for good."""
+        """Forget an actor that has ended for good."""
 
 
 class Supervision:
-    """How a supervised actor is created, also again, and its supervisor."""
+    """This supervises one actor. It keeps the constructor's arguments, and creates each incarnation with them."""
 
     __slots__ = ("_args", "_class", "_kwargs", "limit", "system")
 
@@ -52,7 +51,7 @@ class Supervision:
         self.limit = limit
 
     def create(self, mailbox: Mailbox) -> Any:
-        """An actor object behind the mailbox; its constructor finds its place in the system."""
+        """Create an incarnation behind the mailbox. Its constructor can already use the mailbox and the system."""
         cls = self._class
         actor: Any = object.__new__(cls)
         actor.actor_inbox = mailbox
@@ -97,5 +96,5 @@ class Supervision:
         parent.post(crash)
 
     def forget(self, mailbox: Mailbox) -> None:
-        """The actor has ended for good."""
+        """Tell the system that the actor has ended for good."""
         self.system.forget(mailbox)

@@ -1,4 +1,4 @@
-"""Handlers that wait: coroutines that an actor runs in its own turns.
+"""A handler that has to wait is a coroutine, which its actor runs in its own turns.
 
 An ``async`` handler reads from top to bottom where callbacks would nest::
 
@@ -27,7 +27,7 @@ Resume: TypeAlias = Callable[[Any, BaseException | None], None]
 
 
 class Wait(Generic[T]):
-    """What an ``await`` in a handler waits for; ``begin`` is called once the coroutine is suspended."""
+    """A handler awaits a ``Wait`` to suspend itself. ``begin`` is then called with the function that resumes it."""
 
     __slots__ = ("begin",)
 
@@ -39,7 +39,7 @@ class Wait(Generic[T]):
 
 
 class Asked:
-    """A queued message whose sender waits for the answer; subclasses take it where a future would."""
+    """This is a queued message whose sender waits for the answer. A subclass receives it as a future would."""
 
     __slots__ = ("message",)
 
@@ -47,23 +47,23 @@ class Asked:
         self.message = message
 
     def set(self, value: Any = None) -> None:
-        """The answer; any thread may call."""
+        """Deliver the answer. Any thread may call this."""
         raise NotImplementedError
 
     def set_exception(self, exc_info: Any = None) -> None:
-        """The refusal, by default the exception being handled."""
+        """Deliver an exception instead of an answer. The default is the exception that is being handled."""
         raise NotImplementedError
 
 
 class Owner(Protocol):
-    """A mailbox: when its actor stops or restarts, it closes the coroutines and fails the pending answers."""
+    """The owner is a mailbox. When its actor stops or restarts, it closes the tasks and fails the pending answers."""
 
     promises: dict[Promise, None] | None
     tasks: dict[Task, None] | None
 
 
 class Promise:
-    """Returned by a handler that will answer later; complete it exactly once."""
+    """A handler returns a promise in order to answer later, with :meth:`reply` or :meth:`fail`."""
 
     __slots__ = ("_envelope_future", "_outcome", "_owner")
 
@@ -74,11 +74,11 @@ class Promise:
 
     @property
     def done(self) -> bool:
-        """Whether it has been answered."""
+        """Return whether the promise has been answered."""
         return self._outcome is not None
 
     def bind(self, future: Any, owner: Owner | None = None) -> None:
-        """Connect to the asker's future; ``owner`` is the mailbox that owes the answer."""
+        """Connect the promise to the asker's future. ``owner`` is the mailbox that owes the answer."""
         self._envelope_future = future
         if self._outcome is not None:
             self._settle()
@@ -101,7 +101,7 @@ class Promise:
             self._settle()
 
     def chain(self, other: Promise) -> None:
-        """Hand this one's outcome to another."""
+        """Pass the outcome of this promise on to another one."""
         self.bind(_Chain(other))
 
     def __await__(self) -> Generator[Wait[Any], Any, Any]:
@@ -123,7 +123,7 @@ class Promise:
 
 
 class _Chain:
-    """What a promise settles that stands for another one."""
+    """This stands in for a future, and passes its outcome on to a promise."""
 
     __slots__ = ("_promise",)
 
@@ -138,7 +138,7 @@ class _Chain:
 
 
 class _Resumed:
-    """Continues a coroutine with the outcome of a promise."""
+    """This stands in for a future, and resumes a coroutine with its outcome."""
 
     __slots__ = ("_resume",)
 
@@ -153,7 +153,10 @@ class _Resumed:
 
 
 class Task:
-    """A coroutine of one actor.  ``reply_to`` gets its result; without one, an exception fails the actor."""
+    """A task runs one coroutine of an actor, and gives its result or its exception to ``reply_to``.
+
+    Without ``reply_to``, an exception fails the actor.
+    """
 
     __slots__ = ("_coroutine", "_owner", "_reply_to")
 
@@ -189,6 +192,6 @@ class Task:
         self._coroutine.close()
 
     def fail(self, error: BaseException) -> None:
-        """Refuse the answer, if anybody waits for it."""
+        """Answer with an error, if anybody waits for the result."""
         if self._reply_to is not None:
             self._reply_to.set_exception((type(error), error, error.__traceback__))

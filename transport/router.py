@@ -1,11 +1,11 @@
-"""References to actors of other machines, used like local ones.
+"""The router provides references to the actors of other machines, which are used like local ones.
 
-The router turns messages into frames for the net port, and frames into messages for local actors.
-They arrive at most once, in order per machine and lane.  An ask has a deadline, and fails at once when
-the control link to its machine is lost.
+It turns messages into frames for the net port, and frames into messages for local actors. Messages arrive at most once,
+and in order for each machine and lane. An ask has a deadline, and fails at once when the control link to its machine is
+lost.
 
-Large answers and large commands take the bulk lane, whichever lane was chosen, so smaller ones may overtake them.
-The Raft peer's answers never do, because one of them may renew thousands of leases.
+Large answers and large commands take the bulk lane, whichever lane was chosen, so smaller ones may overtake them. The
+Raft peer's answers never do, because one of them may renew thousands of leases.
 """
 
 from __future__ import annotations
@@ -56,20 +56,20 @@ _BULK_LINK: Final = "bulk-link"
 
 @dataclass(frozen=True, slots=True)
 class LinkDown:
-    """Published in the host: the link to a machine was lost."""
+    """This is published on the host when the link to a machine is lost."""
 
     machine: str
 
 
 class Access(Protocol):
-    """May this sender reach this actor?"""
+    """An access rule decides which senders may reach which actors."""
 
     def __call__(self, sender: str, path: str) -> bool:
-        """True when it may."""
+        """Return whether the sender may reach the actor at this path."""
 
 
 class RemoteRef:
-    """An actor elsewhere: ``argosy://machine/path``."""
+    """This refers to an actor on another machine, whose address is ``argosy://machine/path``."""
 
     __slots__ = ("_lane", "_router", "machine", "path")
 
@@ -86,22 +86,25 @@ class RemoteRef:
         return str(self)
 
     def tell(self, message: Any) -> None:
-        """Send a message; if it is lost, that is counted but not reported."""
+        """Send a message. The sender is not told if it is lost."""
         self._router.tell(self.machine, self._lane, self.path, message)
 
     def offer(self, message: Any) -> None:
-        """The same: a link drops what it cannot take."""
+        """Send a message as :meth:`tell` does, since a link always drops what it cannot take."""
         self.tell(message)
 
     def ask(self, message: Any, *, block: bool = False, timeout: float | None = None) -> Any:
-        """A future for the answer; ``timeout`` in seconds travels with the request."""
+        """Send a request, and return a future for the answer. With ``block``, wait for the answer and return that.
+
+        ``timeout`` is in seconds, and is sent with the request.
+        """
         future = self._router.ask(self.machine, self._lane, self.path, message, timeout)
         return future.get(timeout=timeout) if block else future
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Router:
-    """Sends and receives the messages of a host."""
+    """The router sends and receives the messages of a host."""
 
     def __init__(self, system: System, net: Net, dispatcher: Dispatcher, machine: str) -> None:
         self._system = system
@@ -122,7 +125,7 @@ class Router:
         net.listen(self.receive)
 
     def ref(self, machine: str, path: str, lane: int = CONTROL) -> Any:
-        """A reference to ``path`` (without the machine) on ``machine``."""
+        """Return a reference to an actor on ``machine``. ``path`` does not include the machine's name."""
         return RemoteRef(self, machine, path, lane)
 
     def tell(self, machine: str, lane: int, path: str, message: Any) -> None:
@@ -130,7 +133,7 @@ class Router:
         self._net.send(machine, lane, encode([TELL, path, pack(message)]))
 
     def ask(self, machine: str, lane: int, path: str, message: Any, timeout: float | None) -> Future[Any]:
-        """Send a request; the future fails at the deadline or when the link is lost."""
+        """Send a request, and return a future that fails at the deadline or when the link is lost."""
         future: Future[Any] = Future(f"argosy://{machine}/{path}")
         if len(self._asks) >= ASKS_MAX:
             future.fail(RemoteError("asks_max", f"asks_max: {ASKS_MAX} asks are under way already"))
@@ -181,7 +184,7 @@ class Router:
             future.fail(error)
 
     def link_changed(self, machine: str, up: bool) -> None:
-        """The control link to a machine has changed; if it was lost, all asks to that machine fail."""
+        """Handle a change of the control link to a machine. If it was lost, fail all asks to that machine."""
         if up:
             return
         self._system.publish(LinkDown(machine))
@@ -192,7 +195,7 @@ class Router:
     # -- incoming -----------------------------------------------------------------------
 
     def receive(self, sender: str, frame: bytes) -> None:
-        """Handle one frame of a machine or client; raises :class:`FrameError` if it is invalid."""
+        """Handle one frame from a machine or a client. Raise :class:`FrameError` if it is invalid."""
         try:
             is_agent = sender.startswith(_AGENT)
             sender = sender.removeprefix(_AGENT)
@@ -250,7 +253,7 @@ class Router:
         return message
 
     def metrics(self) -> Iterator[Sample]:
-        """Frames that could not be delivered here."""
+        """Yield the numbers of invalid frames and of messages that could not be delivered here."""
         yield Sample("argosy_transport_bad_frames", self.bad_frames)
         yield Sample("argosy_transport_dead_letters", self.dead_letters)
 
@@ -293,14 +296,14 @@ class Router:
 
 @dataclass(frozen=True, slots=True)
 class ClientIdentity:
-    """The name in a client's certificate (empty without one), and its address."""
+    """A client is identified by its address and by the name in its certificate, which is empty without one."""
 
     name: str = ""
     address: str = ""
 
 
 class FromClient:
-    """A request of a client, with its identity."""
+    """This wraps a client's request together with the client's identity."""
 
     __slots__ = ("client", "identity", "message")
 
@@ -311,7 +314,7 @@ class FromClient:
 
 
 class FromAgent:
-    """A request of an agent, with the id in its certificate."""
+    """This wraps an agent's request together with the id in the agent's certificate."""
 
     __slots__ = ("agent", "arrived", "message")
 
@@ -322,17 +325,20 @@ class FromAgent:
 
 
 def first_number(now: float) -> int:
-    """Where the numbers of asks begin: the monotonic clock in microseconds, which no earlier process has reached."""
+    """Return the number of the first ask: the monotonic clock in microseconds, which no earlier process has reached."""
     return int(now * 1_000_000) + 1
 
 
 def agent_sender(machine: str) -> str:
-    """How the net port names an agent as the sender of a frame."""
+    """Return the name under which the net port reports an agent as the sender of a frame."""
     return _AGENT + machine
 
 
 def _check_size(items: list[Any]) -> None:
-    """Encoding a million rows only to refuse them would stop all threads for seconds."""
+    """Raise :class:`FrameError` as soon as the items exceed a frame, encoding a thousand at a time.
+
+    Encoding a million rows only to refuse them would stop all threads for seconds.
+    """
     size = 0
     for start in range(0, len(items), 1_000):
         size += len(encode(items[start : start + 1_000]))
@@ -341,5 +347,5 @@ def _check_size(items: list[Any]) -> None:
 
 
 def _clients_reach_control(sender: str, path: str) -> bool:
-    """Clients and guests may reach the control actor only, machines any actor."""
+    """Return whether a sender may reach an actor. Machines reach all, and clients and guests only ``control``."""
     return not sender.startswith((GUEST, "client")) or path == "control"

@@ -1,10 +1,10 @@
-"""An actor that every host runs, and that acts only on the host of the Raft leader.
+"""A leader actor runs on every voter, but acts only on the host of the Raft leader.
 
-While its host leads it mirrors the keys that it decides from; one that stands by does so on every voter.  It decides
-again only when its last decision is written, which the store refuses once the host's term is over.
+While its host leads, it mirrors the keys that it decides from. One that *stands by* mirrors them on every voter. It
+decides again only when its last decision is written, and the store refuses a decision once the host's term is over.
 
-The control loop: a change calls ``wake``, which schedules a round.  ``reconcile`` returns the round's transactions and
-when the next is due.  Rounds never overlap, and one that has written, or failed to, is followed by another.
+In its control loop, a change calls ``wake``, which schedules a round. ``reconcile`` returns the round's transactions
+and when the next is due. Rounds never overlap, and one that has written, or failed to, is followed by another.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ class NotWritten(ExpectedError):
 
 
 class Round(NamedTuple):
-    """What one round of the control loop has decided."""
+    """This holds what one round of the control loop has decided."""
 
     transactions: Sequence[Transaction] = ()  # each succeeds or fails by itself
     again_s: float = math.inf  # the next round is due after so many seconds, even if nothing changes
 
 
 class LeaderActor(StoreClient):
-    """The base of actors that act only on the leader.  A subclass lists the prefixes to mirror, and reconciles."""
+    """Actors that act only on the leader derive from this class, list the prefixes to mirror, and reconcile."""
 
     #: prefixes that are mirrored while the host leads
     PREFIXES: ClassVar[tuple[bytes, ...]] = ()
@@ -100,7 +100,7 @@ class LeaderActor(StoreClient):
                 self.follow(prefix, True)
 
     async def _catch_up(self, term: int) -> None:
-        """A follower's mirrors lag: wait until they have everything that was committed before this term."""
+        """Wait until the mirrors, which lag on a follower, have everything that was committed before this term."""
         while self.active and self.term == term:
             if not all(picture.follows for picture in self._pictures.values()):  # its read may precede this term
                 await self.sleep(STARTING_S)
@@ -131,39 +131,39 @@ class LeaderActor(StoreClient):
         self.on_mirror_ready()
 
     def on_lead(self) -> None:
-        """The host gained or lost leadership: discard the state of the previous term."""
+        """Discard the state of the previous term. This is called whenever the leader or the term changes."""
 
     def on_current(self) -> None:
-        """The host leads, and the mirrors that were kept on standby have caught up."""
+        """Schedule a round, now that the host leads and the mirrors that were kept on standby have caught up."""
         self.wake()
 
     def on_mirror_ready(self) -> None:
-        """A mirror has read its whole range, for the first time or again."""
+        """Schedule a round, because a mirror has read its whole range, for the first time or again."""
         self.wake()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """A mirrored key changed."""
+        """Schedule a round, because a mirrored key has changed."""
         self.wake()
 
     # -- the control loop --------------------------------------------------------------------------
 
     @property
     def is_busy(self) -> bool:
-        """Whether :attr:`WHILE_BUSY` and :meth:`observe` are needed; asked before each round."""
+        """Return whether :attr:`WHILE_BUSY` and :meth:`observe` are needed. This is checked before each round."""
         return True
 
     async def reconcile(self) -> Round:
-        """Decide from the mirrors; called only while :attr:`may_decide`."""
+        """Return the decisions of one round, made from the mirrors. This is called only while :attr:`may_decide`."""
         return Round()
 
     async def observe(self) -> None:
         """Ask for facts that are not in the store.  Rounds do not wait for the answer."""
 
     def on_not_written(self) -> None:
-        """A transaction of the last round was refused, or its outcome is unknown."""
+        """Handle a round of which a transaction was refused, or has an unknown outcome."""
 
     def wake(self, seconds: float = 0.0) -> None:
-        """Have a round after this delay, or after :attr:`gather_s` if that is longer.  An earlier one replaces it."""
+        """Schedule a round after this delay, or after :attr:`gather_s` if that is longer, unless one is due sooner."""
         at = self.now() + max(seconds, self.gather_s)
         if at < self._round_at:
             self._round_at = at
@@ -190,7 +190,7 @@ class LeaderActor(StoreClient):
         self._set_round_timer()
 
     async def _reconcile_and_write(self) -> float:
-        """Returns the seconds until the next round."""
+        """Decide one round and write its transactions. Return the seconds until the next round."""
         term = self.term
         try:
             transactions, again_s = await self.reconcile()
@@ -214,24 +214,24 @@ class LeaderActor(StoreClient):
 
     @property
     def is_mirrored(self) -> bool:
-        """Whether all mirrors are complete, and follow the store."""
+        """Return whether all mirrors are complete, and follow the store."""
         return bool(self._pictures) and all(picture.follows for picture in self._pictures.values())
 
     @property
     def may_decide(self) -> bool:
-        """Whether the host leads, all mirrors are complete and current, and no transaction is under way."""
+        """Return whether the host leads, all mirrors are complete and current, and no transaction is under way."""
         return self.active and self._is_current and not self._writing and self.is_mirrored
 
     def items(self, prefix: bytes) -> Mapping[bytes, Item]:
-        """The stored items below a prefix."""
+        """Return the mirrored items below a prefix, which are none if the prefix is not mirrored."""
         return self._pictures[prefix].items if prefix in self._pictures else {}
 
     async def decide(self, compares: list[Compare], changes: list[Operation]) -> bool:
-        """Write a transaction; False if its conditions did not hold.  Raises :class:`NotWritten`."""
+        """Write a transaction, and return whether its conditions held. Other failures raise :class:`NotWritten`."""
         return await self.decide_all([(compares, changes)])
 
     async def decide_all(self, transactions: list[Transaction]) -> bool:
-        """As :meth:`decide`, for independent transactions: they share a round trip to the quorum."""
+        """Write independent transactions as :meth:`decide` does, in one round trip to the quorum."""
         self._writing = True
         term = self.term
         proposals = [Propose(commands.txn(compares, changes), WRITE_S, term) for compares, changes in transactions]
@@ -250,7 +250,7 @@ class LeaderActor(StoreClient):
     async def _await_log(self, term: int) -> None:
         """Wait until an empty transaction is committed, or the term is over.
 
-        One that has timed out may still be in the log before it.  A decision that ignored it could place a unit twice.
+        A transaction that has timed out may still be in the log. A decision that ignored it could place a unit twice.
         """
         while self.active and self.term == term:
             try:

@@ -1,4 +1,4 @@
-"""The machine's lease: while it is held, the cluster treats this machine as alive.
+"""While a machine holds its lease, the cluster treats it as alive.
 
 The machine's states are bound to the lease, so the store deletes them when it expires, and only then may another
 machine start their units. The shims of fenced units stop them at a local deadline. That deadline is extended only by
@@ -46,7 +46,7 @@ _DISK_ERRORS = (errno.EIO, errno.EROFS, errno.ENOSPC, errno.EDQUOT)
 
 
 class MachineLease:
-    """Acquires and renews the machine's lease, and writes its deadline to the lease file.
+    """This acquires and renews the machine's lease, and writes its deadline to the lease file.
 
     The fields change in the machine actor's turns.  The stand-in's thread changes only ``_renewed_meanwhile``,
     ``_pending_renewed_at`` and ``_kill_at``, while it holds ``_writing``.  These invariants hold between turns:
@@ -71,11 +71,12 @@ class MachineLease:
         on_disk_error: Callable[[OSError], None] | None = None,
         may_rest: Callable[[], bool] = lambda: False,
     ) -> None:
-        """``record``: the machine's public record, registered with each lease.  ``on_change``: ``held`` changed.
+        """Prepare the lease, which :meth:`begin` then acquires.
 
-        ``on_unregistered``: the store may still have the record of the previous host process.
-        ``on_disk_error``: the lease file cannot be written; the lease is not renewed any more.
-        ``may_rest``: whether rare renewals are enough for now.
+        ``record`` returns the machine's public record, which is registered with each lease. ``may_rest`` returns
+        whether rare renewals are enough for now. ``on_change`` is called when ``held`` changes, and ``on_unregistered``
+        when the store may still have the record of the previous host process. ``on_disk_error`` is called when the
+        lease file cannot be written, after which the lease is no longer renewed.
         """
         self.id = 0
         self.held = False
@@ -137,7 +138,7 @@ class MachineLease:
         return ""
 
     async def begin(self) -> None:
-        """Continue the lease of the previous host process, or acquire one; then keep it."""
+        """Continue the lease of the previous host process or acquire a new one, and keep renewing it."""
         while True:
             try:
                 alive = await self._store.get(self._alive_key)
@@ -159,7 +160,7 @@ class MachineLease:
         await self._keep()
 
     async def placements_known(self) -> None:
-        """The placements are known: acquire a lease if there is none."""
+        """Note that the machine's placements are known, and acquire a lease if there is none."""
         self._placements_known = True
         if self._former_known and not self.id:
             await self._keep()
@@ -259,7 +260,7 @@ class MachineLease:
         return max(self._until, until) if lease == self.id else self._until
 
     def renewed_meanwhile(self, lease: int, sent: float, seconds: float) -> None:
-        """The stand-in has renewed a lease, with a request that it sent at that time.  Another thread may call."""
+        """Note that the stand-in has renewed a lease, counted from the time ``sent``. Any thread may call this."""
         with self._writing, suppress(OSError):  # the next renewal of the actor reports it
             if lease == self.pending:
                 self._pending_renewed_at = max(self._pending_renewed_at, sent)
@@ -273,17 +274,23 @@ class MachineLease:
 
     @property
     def _pace_s(self) -> float:
-        """The length of lease by which renewals are timed; on trial, they show that the host works."""
+        """Return the TTL by which renewals are timed.
+
+        A host version on trial has a long lease, but renews it often to show that it works.
+        """
         return 2 * LEASE_S if self._is_on_trial else self.seconds
 
     def _plan_renewal(self, sent: float) -> None:
-        """Renewals keep their pace without answers, too: slow voters must not get more of them."""
+        """Set the time of the next renewal. The pace is the same without answers, so that slow voters get no more."""
         sent = self._sent_at = max(self._sent_at, sent)  # a late answer does not bring the next one forward
         self._renew_at = sent + self._pace_s * KEEP_ALIVE_SHARE - KEEP_ALIVE_S / 2  # the tick nearest to the share
         self._rests_until = sent + self.seconds * RESTING_SHARE
 
     def _tell_shims(self, seconds: float, sent: float) -> bool:
-        """Write the lease file; whether that worked.  Without it, fenced units stop and must run elsewhere."""
+        """Write the deadlines to the lease file, and return whether that worked.
+
+        If the disk refuses, the lease is abandoned, because fenced units will stop and must run elsewhere.
+        """
         if self._is_abandoned:
             return False
         try:
@@ -308,10 +315,11 @@ class MachineLease:
     async def outlast_restart(
         self, states: dict[bytes, tuple[bytes, int]], others: dict[bytes, bytes], optional: dict[bytes, bytes]
     ) -> bool:
-        """Bind this machine's records to a longer lease, which covers the restart of the host process.
+        """Bind this machine's records to a lease that outlasts a restart of the host process.
 
-        ``states``: values by key, with the revision in which each was written.  ``optional``: records that a voter may
-        refuse without harm to the others.  Returns whether that worked.
+        Return whether that worked. ``states`` has the value of each key, and the revision at which it must have been
+        last written. ``others`` are written without such a condition. A voter may refuse the ``optional`` records
+        without harm to the rest.
         """
         lease = self._new_id()
         now = self._turns.now()

@@ -1,4 +1,4 @@
-"""The pure decision logic of a release, which gives an application new unit files: either all of them or none.
+"""A release gives an application new unit files, either all of them or none. This module has its pure decisions.
 
 :func:`step` takes an application's record and the current state of its units, and returns what to change next. The
 caller writes the new record in one transaction with those changes, so any leader can continue the release, and knows
@@ -91,7 +91,7 @@ def step(record: AppRecord, facts: Facts) -> Step:
 
 
 class _Turn(RollbackTurn):
-    """One step of a deployment in any phase. This class adds the phases that lead forwards."""
+    """A turn decides one step of a deployment in any phase. This class adds the phases that lead forwards."""
 
     def take(self) -> Step:
         """Decide the step, according to the phase of the deployment."""

@@ -1,4 +1,4 @@
-"""The pure rules by which a new run of a service replaces a running one.
+"""These pure rules decide how a new run of a service replaces a running one.
 
 Releases, rollouts, restarts and moves keep their own order and records. Each describes a replacement to
 :func:`advance`, and carries out the step that it returns. That keeps five rules:
@@ -41,7 +41,7 @@ _AHEAD_S = 1.0
 
 
 class Evidence(Enum):
-    """What is known about a new run."""
+    """This says what is known about a new run."""
 
     STARTING = auto()
     #: It does not answer yet, and has worked on data within its deadline, as a migration does.
@@ -53,7 +53,7 @@ class Evidence(Enum):
 
 
 class Old(Enum):
-    """What is known about the run that is being replaced."""
+    """This says what is known about the run that is being replaced."""
 
     #: It is healthy, or gets requests although it is not.
     SERVES = auto()
@@ -64,7 +64,7 @@ class Old(Enum):
 
 
 class Action(Enum):
-    """What a replacement does next."""
+    """This says what a replacement does next."""
 
     WAIT = auto()
     START_NEW = auto()
@@ -74,7 +74,7 @@ class Action(Enum):
 
 
 class Step(NamedTuple):
-    """An action, and the reason for a person if it is to go back, or to wait beyond the deadline."""
+    """A step is an action. If that is to go back, or to wait for something unusual, it has a reason for a person."""
 
     action: Action
     reason: str = ""
@@ -82,7 +82,7 @@ class Step(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Replacement:
-    """The terms of one replacement. Times are in seconds since 1970."""
+    """These are the terms of one replacement. Points in time are in seconds since 1970, and durations in seconds."""
 
     #: When it began.
     since: float
@@ -147,7 +147,10 @@ def evidence_of(replacement: Replacement, new: Target, now: float) -> Evidence:
 
 
 def _has_lasted(replacement: Replacement, new: Target, now: float) -> bool:
-    """The machine times a trial itself. Otherwise it has only to confirm that it has seen the run stay up."""
+    """Return whether a ready run has stayed so for its monitor time.
+
+    The machine times a trial itself. Otherwise it only has to confirm that it has seen the run stay up.
+    """
     if new.is_on_trial:
         return False
     if new.has_passed_trial or not replacement.monitor:

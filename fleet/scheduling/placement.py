@@ -1,4 +1,4 @@
-"""The pure logic of placement, which decides on which machine a unit runs. Equal input gives an equal answer.
+"""Placement decides on which machine a unit runs. It is pure, so equal input gives an equal answer.
 
 A machine that breaks a hard rule of the unit is refused, with a reason. Of the others, the one that ``ranking.py`` puts
 first is chosen. This module also chooses the moves that rebalance a cluster.
@@ -79,7 +79,7 @@ _RIVALS_MAX = 32
 
 
 class Choice(NamedTuple):
-    """The id of the machine that was chosen for a unit, or an empty string, and the reason for each refused machine."""
+    """A choice has the id of the chosen machine, or an empty string, and the reason for each refused machine."""
 
     machine: str
     refusals: dict[str, str]
@@ -104,7 +104,7 @@ def best_machine(spec: UnitSpec, state: Placements) -> Candidate | None:
 
 
 class Series:
-    """Places many instances of a template by giving each machine several in a row, so that it starts them together.
+    """A series gives each machine several instances of a template in a row, so that it starts them together.
 
     The result is as even as that of single choices, which would also fill the emptiest machines up to a common level.
     It is used only for very many waiting instances that have no preferences.

@@ -1,4 +1,4 @@
-"""The actor that carries out the releases of applications. It is active only on the Raft leader.
+"""This actor carries out the releases of applications. It is active only on the Raft leader.
 
 The pure function ``step`` in ``fleet/apps/release.py`` decides what to change next. This actor collects the facts for
 it, and writes each decision in a transaction that fails if the application or one of the edited units has changed in
@@ -89,7 +89,7 @@ def _additions(parts: set[str]) -> list[str]:
 
 
 class Releases(IndexedActor):
-    """Advances the deployments of all applications, one step at a time, while this host is the leader.
+    """This actor advances the deployments of all applications, one step at a time, while its host leads.
 
     It also watches applications with a relapse, which means that the previous release still fails after a rollback, and
     clears the relapse when they recover.
@@ -221,7 +221,7 @@ class Releases(IndexedActor):
 
     @property
     def is_busy(self) -> bool:
-        """Whether any application is being deployed, or is being watched for recovery after a rollback."""
+        """Return whether any application is being deployed, or is being watched for recovery after a rollback."""
         return bool(self._deploying or self._relapsed)
 
     async def observe(self) -> None:

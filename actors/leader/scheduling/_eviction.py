@@ -1,4 +1,4 @@
-"""The one way in which a wanted unit leaves a live machine.
+"""Eviction is the only way in which a wanted unit leaves a live machine.
 
 A phase of the scheduler only notices that a unit should move, and asks :func:`evict`. That applies the guards, chooses
 the next machine, and records the cause. So a guard against an outage or a loss of data holds for every cause of a move.
@@ -50,7 +50,7 @@ _NOWHERE = "no other machine qualifies"
 
 
 class Urgency(Enum):
-    """What it costs if a unit stays, which decides the guards that apply."""
+    """The urgency says what it costs if a unit stays, and decides which guards apply."""
 
     #: It works here, so it is stopped only if it can start on its next machine at once.
     OPTIONAL = auto()
@@ -61,7 +61,7 @@ class Urgency(Enum):
 
 
 class Takes(Enum):
-    """Which volumes are moved so that their unit can leave."""
+    """This says which volumes are moved so that their unit can leave."""
 
     NONE = auto()
     BLOCK = auto()
@@ -71,7 +71,7 @@ class Takes(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Eviction:
-    """The request that a unit leaves a machine. ``why`` and ``reason`` are recorded with the move."""
+    """An eviction requests that a unit leaves a machine. ``why`` and ``reason`` are recorded with the move."""
 
     spec: UnitSpec
     machine: str
@@ -88,7 +88,7 @@ class Eviction:
 
 
 class Stay(NamedTuple):
-    """Why a unit does not leave."""
+    """This says why a unit does not leave."""
 
     why: str
     #: Whether the cluster is about to remove the obstacle by itself.

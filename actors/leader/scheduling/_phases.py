@@ -1,4 +1,4 @@
-"""The phases of one pass of the scheduler, in their order.
+"""This module runs the phases of one pass of the scheduler, in their order.
 
 A phase reads the pass's view and adds steps to it; it neither waits nor writes to the store. Each phase sees the
 decisions of those before it. So volumes are bound before a unit leaves its machine, and units leave before others are
@@ -29,7 +29,7 @@ from .successors import leave_without_image
 
 
 class UpdatePhases:
-    """The points of a pass at which machine updates take part. This class does nothing there; see ``updates/``."""
+    """Machine updates take part in a pass at these points. The subclass in ``updates/`` fills them in."""
 
     def review(self, turn: Pass, now: float) -> None:
         """Tell updaters whether their machines can be drained, and whether the services that have left work."""
@@ -42,7 +42,7 @@ class UpdatePhases:
 
 
 class Phases:
-    """Runs the phases, and keeps what they remember during one term."""
+    """This runs the phases, and keeps what they remember during one term."""
 
     def __init__(self, forecasts: Forecasts, updates: UpdatePhases) -> None:
         self._forecasts = forecasts

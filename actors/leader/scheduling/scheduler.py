@@ -150,7 +150,7 @@ class Staying:
 
 
 class CoreScheduler(ViewKeeper):
-    """Reconciles the placements with the desired units and the live machines, while this host is the leader."""
+    """This actor reconciles the placements with the desired units and the live machines, while its host leads."""
 
     #: A host runs the subclass in ``updates/scheduler.py``, which adds its phases here.
     UPDATE_PHASES: ClassVar[type[UpdatePhases]] = UpdatePhases
@@ -204,7 +204,7 @@ class CoreScheduler(ViewKeeper):
 
     @property
     def braking(self) -> bool:
-        """Whether the brake is engaged: so many machines were lost at once that their units are not failed over."""
+        """Return whether the brake is engaged: so many machines were lost at once that none is failed over."""
         return self._losses.braking
 
     def metrics(self) -> Iterator[Sample]:
