@@ -8,6 +8,7 @@ import subprocess
 import tomllib
 from collections.abc import Iterator
 from functools import cache
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -147,6 +148,24 @@ def test_each_decision_has_its_own_anchor_on_the_page_of_a_subject(page: Path) -
     anchors = [anchor(heading) for heading in re.findall(r"^#+ (.*)$", without_blocks(page), re.M)]
     assert len(anchors) == len(set(anchors))
     assert not page.name[0].isdigit(), "make it a section of its subject's page"
+
+
+def sections_of_versions(texts: dict[str, str]) -> list[tuple[str, str]]:
+    """Return the page and the title of each section about a version's upgrade or downgrade. A title may be in bold."""
+    title = r"^(?:#+ |\*\*)((?:From|(?:Up|Down)grad\w+ (?:to|from)) \d+\.\d+\.\d+(?: to \d+\.\d+\.\d+)?)"
+    return [(page, found) for page, text in texts.items() for found in re.findall(title, text, re.M)]
+
+
+def test_each_version_has_one_section_on_one_page() -> None:
+    released = re.findall(r"^## (\d+\.\d+\.\d+)$", (ROOT / "CHANGELOG.md").read_text(), re.M)
+    titles = [title for new, old in pairwise(released) for title in (f"From {old} to {new}", f"Downgrading to {old}")]
+    found = sections_of_versions({str(page.relative_to(ROOT)): without_blocks(page) for page in PAGES})
+    assert titles and found == [("docs/guides/upgrading.md", title) for title in titles]
+
+
+def test_a_second_section_of_a_version_is_noticed() -> None:
+    texts = {"a.md": "## From 0.9.0 to 0.10.0\n\nFrom 0.9.0 on, it works.", "b.md": "**Downgrades to 0.9.0.** Wait."}
+    assert sections_of_versions(texts) == [("a.md", "From 0.9.0 to 0.10.0"), ("b.md", "Downgrades to 0.9.0")]
 
 
 def quoted_messages(page: Path) -> Iterator[str]:

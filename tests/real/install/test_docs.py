@@ -250,7 +250,7 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
     """They run in order, as a reader types them."""
     if page.name in WITH_CLUSTER:
         machines.run(Command(0, READER, "argosy up --machines 3 --detach"))
-    elif page.name in ("earlier-versions.md", "install.md", "workstation.md"):
+    elif page.name in ("install.md", "workstation.md"):
         machines.run(Command(0, "alpha", "argosy start --data-dir /var/lib/argosy --bootstrap"))
     elif page.name == "tutorial-units.md":
         if reason := engine.missing():
