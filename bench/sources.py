@@ -16,7 +16,7 @@ from .programs import ROOT
 
 
 def uncompiled_sources(lab: Lab) -> tuple[Path, Path]:
-    """Return this version and the previous release. Both have only byte code, and this version's benchmarks."""
+    """Return this version and the previous release. Both have only byte code, and their own benchmarks."""
     current = lab.folder / "current"
     previous = lab.folder / "previous"
     if not current.exists():
@@ -25,7 +25,7 @@ def uncompiled_sources(lab: Lab) -> tuple[Path, Path]:
             shutil.copytree(ROOT / package, current / package, ignore=shutil.ignore_patterns("*.so", "results"))
         shutil.copy(ROOT / "pyproject.toml", current)
         compileall.compile_dir(current, quiet=1)
-        shutil.copytree(current / "bench", install_previous(previous) / "bench", dirs_exist_ok=True)
+        install_previous(previous)
     return current, previous
 
 

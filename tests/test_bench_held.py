@@ -1,9 +1,13 @@
 """The generated records of ``bench.held`` are those of a simulated start, and a voter can work with them."""
 
 import json
+import os
+import subprocess
+import sys
 from collections import Counter
 from contextlib import closing
 from ipaddress import IPv4Address, IPv4Network
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +17,7 @@ from bench.cores.fleet import Fleet, Layout
 from bench.cores.timeline import Timeline
 from bench.held import application, machines, records, watches
 from bench.hollow_apps import Size
+from bench.sources import uncompiled_sources
 from brain.store import prefix_end
 from fleet.apps.records import APPS
 from fleet.cluster.keyring import Keyring
@@ -108,3 +113,13 @@ def test_a_machine_with_200_containers_has_different_even_addresses_in_the_range
     given = generator.store.range(SUBNETS, prefix_end(SUBNETS))
     subnets = {subnet for _, item in given for subnet in SubnetRecord.load(item.value).subnets}
     assert {str(IPv4Network((address, 24), strict=False)) for address in addresses} == subnets
+
+
+@pytest.mark.thorough("It checks a benchmark, which no user runs.")
+def test_the_programs_that_compare_two_versions_start_in_both_trees(tmp_path):
+    for tree in uncompiled_sources(SimpleNamespace(folder=tmp_path)):
+        for program in ("bench.held", "bench.cores"):
+            command = [sys.executable, "-m", program, "--help"]
+            variables = os.environ | {"PYTHONPATH": str(tree)}
+            done = subprocess.run(command, cwd=tree, env=variables, capture_output=True, text=True, check=False)
+            assert done.returncode == 0, done.stderr

@@ -22,9 +22,12 @@ from runners.machine import garbage_collector
 from .. import defects
 from ..hollow_apps import Size
 from ..sampling import Sampler
+from . import calibration
 from .charges import Charges
+from .day import day
 from .fleet import Fleet, Layout, peak_gib
 from .scenarios import SCENARIOS, Figures, Steps
+from .sited_fleet import SitedFleet
 from .timeline import Timeline
 
 
@@ -57,17 +60,12 @@ def _arguments() -> argparse.Namespace:
 def _scenario(name: str) -> tuple[type[Fleet], Callable[..., Steps]]:
     if name in SCENARIOS:
         return Fleet, SCENARIOS[name]
-    from .day import day  # These do not fit an earlier release, on which the other scenarios also run.
-    from .sited_fleet import SitedFleet
-
     return SitedFleet, day
 
 
 def _charges(given: str | None) -> Charges:
     if given is not None:
         return msgspec.json.decode(given, type=Charges)
-    from . import calibration  # It may not fit an earlier release, on which the scenarios also run.
-
     return calibration.measure()
 
 

@@ -56,8 +56,6 @@ CHOOSE_KEY = commands.put(CURRENT_KEY, CurrentKey(_KEY).dump())
 _SERVICE_RANGE = IPv4Network(NETWORK.service_range)
 #: The number of the run that a first release starts.
 _FIRST_RUN = 2
-#: The order of a new application's updates. The generator also runs with the previous release, which lacks this field.
-_ORDER = {"starts_first": True} if "starts_first" in AppRecord.__struct_fields__ else {}
 
 
 def machines_of(size: Size) -> list[Machine]:
@@ -156,7 +154,7 @@ class Generator:
             ended=STARTED_AT + 5,
             summary=(f"{BACKEND}: new, on {first}", f"{FRONTEND}: new, on {first}; {containers - 1} instances"),
         )
-        yield commands.put(key_of(APPS, name), AppRecord((entry,), current=1, **_ORDER).dump())
+        yield commands.put(key_of(APPS, name), AppRecord((entry,), current=1, starts_first=True).dump())
         yield commands.put(release_key(name, 1), release.dump())
         for file, part in release.parts.items():
             yield from self._part(name, file, part, homes)
