@@ -130,7 +130,8 @@ def at_rest(lab: Lab) -> list[Row]:
         ratio = ours.cpu_percent / swarm.cpu_percent
         added_mib = ours.memory_mib - plain.memory_mib
         data = {"argosy": asdict(ours), "compose": asdict(plain), "swarm": asdict(swarm)}
-        shares = (f"{ours.cpu_percent:.1f} % of a core", f"Swarm {swarm.cpu_percent:.1f} %", f"{ratio:.2f}x")
+        peers = f"Swarm {swarm.cpu_percent:.1f} %; Compose {plain.cpu_percent:.1f} %"
+        shares = (f"{ours.cpu_percent:.1f} % of a core", peers, f"{ratio:.2f}x")
         rows.append(Row(f"{work}: CPU time", *shares, f"<= {_CPU_GOAL:g}x", ratio <= _CPU_GOAL, data=data))
         sizes = (f"{added_mib:.0f} MiB", f"Swarm {swarm.memory_mib - plain.memory_mib:.0f} MiB", "-")
         goal = f"<= {_MEMORY_GOAL_MIB} MiB"

@@ -33,6 +33,7 @@ from fleet.programs import PROGRAMS
 from fleet.storage.membership import MEMBERS_MAX
 from fleet.troubles.costs import ADVICE, FAILURES
 from fleet.troubles.kinds import KINDS
+from fleet.unit_identity import KEYS_MAX
 from fleet.unitfile import keys, native, timer
 from fleet.unitfile.container import companion_keys, pods
 from fleet.unitfile.container import keys as container_keys
@@ -439,6 +440,7 @@ def limits() -> Iterator[str]:
         Limit("forwards_per_client_max", "those of one application", FORWARDS_PER_CLIENT_MAX, "the same"),
         Limit("waiting_max", "unanswered DNS queries on a machine", WAITING_MAX, "further ones are dropped"),
         Limit("waiting_per_client_max", "those of one application", WAITING_PER_CLIENT_MAX, "the same"),
+        Limit("keys_max", "entries in a service's `x-argosy.keys`, or a unit's `Keys=`", KEYS_MAX, refused),
         Limit("private_keys_max", "private keys of one service", PRIVATE_KEYS_MAX, "the plan warns of further ones"),
     ]
     yield table(header, rows(others))
