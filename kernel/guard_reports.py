@@ -16,7 +16,8 @@ from typing import NamedTuple
 PREFIX = b"argosy-guard "
 #: The longest report.
 REPORT_BYTES_MAX = 128
-#: Seconds between two reports while the machine holds its lease, and while it does not.
+#: Seconds between two reports while the machine holds its lease, and while it does not.  The silence of a guard
+#: is evidence only in the second case, so only then must its reports be frequent.
 CALM_REPORT_S = 20.0
 URGENT_REPORT_S = 0.5
 

@@ -69,6 +69,7 @@ GUEST_S_MAX = 60.0
 BACKLOG_MAX = 512
 ACCEPT_AGAIN_S = 0.1
 #: While more connections than this wait to be accepted, those that have waited for so many seconds are closed.
+#: Otherwise every handshake would time out when hundreds of agents connect at once.
 _CONGESTED = 32
 _STALE_S = 2.0
 #: Longest reason for refusing a link, in characters: the peer may have chosen some of them.

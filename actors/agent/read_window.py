@@ -13,7 +13,7 @@ from kernel.turns import Turns
 
 from ..replica.messages import NO_LEADER, ReplicaError
 
-#: Reads that may be in flight.
+#: Reads that may be in flight.  With more, agents would repeat them faster than a busy voter can answer.
 _READS_MAX = 8
 
 

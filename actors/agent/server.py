@@ -77,6 +77,7 @@ AGENTS_MAX = 16_384
 #: Keys in one answer.
 ANSWER_KEYS_MAX = 10_000
 #: Seconds in the mailbox after which a request is refused in a large fleet, if it can be put off.
+#: Behind a longer queue, the voter would compute only answers that nobody awaits.
 _QUEUED_S_MAX = 2.0
 #: Seconds after which a read that is still waiting is refused.
 _READ_S = 6.0

@@ -12,7 +12,8 @@ from brain.raft import Message, Raft
 ALL_RECEIVED: Final = 2**62
 #: Seconds between two runs of the peer's main loop from which it is late.
 LATE_S: Final = 0.25
-#: Seconds by which the time in late runs must exceed the time in punctual ones.
+#: Seconds by which the time in late runs must exceed the time in punctual ones.  Only then does the leader count
+#: as busy, so that a short burst of work causes no election.
 SUSTAINED_S: Final = 10.0
 #: Seconds that one run counts at most: a single large entry holds up all voters alike.
 RUN_S_MAX: Final = 2.5

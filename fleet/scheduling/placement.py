@@ -72,7 +72,8 @@ __all__ = [
 BRAKE_SHARE = 0.5
 #: The number of instances of a template that must be waiting before one machine gets several in a row.
 SERIES_FROM = 1_000
-#: The maximum number of instances that one machine gets in a row.
+#: The maximum number of instances that one machine gets in a row. If each went to the emptiest machine, no
+#: message would carry more than one unit.
 SERIES_MAX = 40
 #: The number of machines among which the next best one is sought, to explain a choice.
 _RIVALS_MAX = 32

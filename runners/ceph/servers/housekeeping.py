@@ -37,6 +37,7 @@ DELETED_MAX = 100
 #: More maps than this after a manager's run are reported as a failure.
 _MAPS_REPORTED = 5000
 #: Seconds between two checks, that a manager runs at most, between two of its runs, and between two looks during one.
+#: The manager runs briefly and seldom, because it makes the monitors commit every few seconds.
 CHECK_S = 60.0
 RUN_S = 180.0
 REST_S = 600.0
