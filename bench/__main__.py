@@ -238,6 +238,7 @@ EXPECT = [
     "deploy-daily-releases",
     "deploy-daily-failover",
     "deploy-site-releases",
+    "deploy-site-machines",
     "storage-pgbench",
     "storage-power",
     "lone-server",
