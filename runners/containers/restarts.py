@@ -12,6 +12,7 @@ from .engine import QUERY_S_MAX, ContainerState, EngineUnavailable, Refused, clo
 from .engine_calls import EngineCalls
 
 #: How often, and at which interval in seconds, a container is inspected after a client of the engine has ended it.
+#: ``docker restart`` starts it again within that time, so it must not be removed before.
 _LOOKS = 10
 _PAUSE_S = 0.2
 #: The seconds for which a container counts as having only just started.

@@ -16,6 +16,7 @@ from urllib.request import proxy_bypass_environment  # type: ignore[attr-defined
 #: The variables that name a proxy, in either case.
 _VARIABLES = ("http_proxy", "https_proxy", "no_proxy")
 #: Seconds that a direct connection may take, and for which a server that has dropped it is not tried again.
+#: Behind a firewall that drops packets, every call of restic would otherwise wait for the whole time limit.
 _CONNECT_S = 5.0
 _SILENT_S = 60.0
 #: The last server that has left a connection unanswered, and when it did.

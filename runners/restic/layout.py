@@ -28,8 +28,9 @@ from ..volumes.paths import open_folder, path_of
 logger = logging.getLogger("argosy.backup")
 
 _TAG = "argosy-layout="
-#: The most sparse files that are restored one by one, the most links, and the characters of the tag.
+#: restic 0.14 cannot restore holes, so Argosy itself writes so many files, those with the largest holes.
 SPARSE_FILES_MAX = 32
+#: The tag holds at most so many links, and so many characters.
 LINKS_MAX = 256
 _TAG_CHARS_MAX = 100_000
 #: Holes of fewer bytes in all are not worth restoring.
