@@ -41,7 +41,8 @@ def unknown(text: str) -> str:
 
 @pytest.mark.parametrize("page", [*PAGES, ROOT / "deploy" / "README.md"], ids=lambda page: str(page.relative_to(ROOT)))
 def test_the_commands_of_a_page_exist(page: Path) -> None:
-    named = re.findall(r"`(argosy [^`]+)`", page.read_text())
+    pipelines = re.findall(r"`(argosy [^`]+)`", page.read_text())
+    named = [text for pipeline in pipelines for text in re.split(r" \| (?=argosy )", pipeline)]
     named += re.findall(r"^    (argosy [^#\n]+)", page.read_text(), re.MULTILINE)
     lines = (command.text for command in commands(page) if command.text.startswith("argosy "))
     named += (re.split(r" (?:[#|<>]|&&) ", line)[0] for line in lines)
