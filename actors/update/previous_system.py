@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 from brain.store import prefix_end
 from fleet.records import ORDERS, UNITS, Orders, UnitRecord, name_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
-from fleet.unitfile import first_versions
 from fleet.updates import rollbacks
-from fleet.version import KNOWS_SITES, NAMED_MAX, RETIRES_MACHINES, VERSION, is_older
+from fleet.updates._newer_settings import LISTED_MAX, newer_settings_of, service_of
+from fleet.version import KNOWS_SITES, RETIRES_MACHINES, VERSION, is_older
 from kernel.ports import Slots
 
 from ..local.store import StoreAccess
@@ -62,19 +62,18 @@ async def newer_settings(actor: StoreClient, argosy: str) -> list[str]:
     """Return the first settings of stored files that a version cannot read, and one more than a message names."""
     pace = Pace(actor)
     found: dict[str, None] = {}
-    seen: set[str] = set()
+    seen: set[tuple[str, str]] = set()
     async for unit, value in _records(actor, UNITS):
         record = UnitRecord.load(value)
+        service = service_of(unit)
         for file in (record, record.next):
-            if file is None or file.hash in seen:
+            if file is None or (service, file.hash) in seen:
                 continue
-            seen.add(file.hash)
+            seen.add((service, file.hash))
             await pace.spend(len(file.content))
-            for version, setting in first_versions.needs_of_file(unit, file.content):
-                if is_older(argosy, version):
-                    found[f"{setting.key}= in {unit}"] = None
-                if len(found) > NAMED_MAX:
-                    return list(found)
+            found.update(dict.fromkeys(newer_settings_of(unit, file.content, argosy)))
+            if len(found) > LISTED_MAX:
+                return list(found)
     return list(found)
 
 

@@ -14,12 +14,10 @@ from pathlib import Path
 from typing import TypeVar
 
 from actors.operator.arguments import PAGE_MAX
-from actors.operator.first_versions import MACHINE_VERSIONS, why_off
 from actors.operator.verb import Query
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
-from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.lock_status import HolderStatus
 from actors.operator.verbs.machine import MachineRow
@@ -31,13 +29,14 @@ from fleet.records import Fitness
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names as unit_names
 from fleet.unitfile import parser
+from fleet.updates._newer_settings import listed
 from fleet.updates.fitness import fitness, regression
-from fleet.updates.rollbacks import about_unreadable
-from fleet.version import ADDS_SUBNETS, LISTS_NEWER_SETTINGS, NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
+from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..session import ClientSession
+from ._downgrade import Downgrade
 from .package import describe
 from .ssh_install import AddError
 from .trial import FREE_BYTES_MIN, START_S, Installation, Progress, Trial, release_of
@@ -150,19 +149,17 @@ class Upgrade:
                     f"{names} would lose the compiled modules, and become slower: "
                     f"use --package with the file from 'make deb', or with {package} to do without them"
                 )
-        changes = {(member.installed.version, member.version) for member in members}
-        for old, new in sorted(changes, key=lambda change: [sort_key(version) for version in change]):
-            if old and is_older(new, old):
-                yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
-        yield from self._unreadable_settings(members)
-        if restarting := self._overlaps_lost_by(members).on_other_side:
-            yield f"the downgrade restarts these services once, and stops them first: {_some(restarting)}"
-        if cut_off := self._cut_off_by(members):
-            yield (
-                f"the downgrade cuts off the containers in further subnets, {len(cut_off)} in all; leave at most 126 "
-                f"Compose containers on each machine, and afterwards restart these: {', '.join(cut_off)}"
-            )
         rows = self._fetch(machine_verbs.LIST.query())
+        announced = {row.id: row.argosy for row in rows}  # A machine without the package states its version only there.
+        changes = {(one.installed.version or announced.get(one.installed.machine), one.version) for one in members}
+        downgrades = [(old, new) for old, new in changes if old and is_older(new, old)]
+        for old, new in sorted(downgrades, key=lambda change: [sort_key(version) for version in change]):
+            yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
+        if downgrades:
+            present, wanted = zip(*downgrades, strict=True)
+            yield from Downgrade(self._fetch, max(present, key=sort_key), min(wanted, key=sort_key)).harms()
+        if restarting := self._overlaps_lost_by(members).on_other_side:
+            yield f"the downgrade restarts these services once, and stops them first: {listed(restarting)}"
         voters = {row.id for row in rows if row.voter}
         if len(rows) > 1 and len(voters) < GUARDED_VOTERS_MIN and voters & {one.installed.machine for one in members}:
             yield "with fewer than three voters, a restart loses the quorum: units on other machines may stop"
@@ -316,19 +313,6 @@ class Upgrade:
 
     # -- the cluster's view -----------------------------------------------------------------------
 
-    def _unreadable_settings(self, members: Sequence[Member]) -> Iterator[str]:
-        """Name the units that a downgrade would stop. Once a voter has an earlier version, it cannot be asked."""
-        versions = [
-            member.version for member in members if is_older(member.version, member.installed.version or UNNAMED)
-        ]
-        if not versions:
-            return
-        oldest = min(versions, key=sort_key)
-        if why_off([LISTS_NEWER_SETTINGS], self._fetch(MACHINE_VERSIONS)):
-            return
-        if settings := self._fetch(unit_verbs.NEWER_SETTINGS.query(argosy=oldest)):
-            yield f"the downgrade stops services, because {oldest} {about_unreadable(settings)}"
-
     def _overlaps_lost_by(self, members: Sequence[Member]) -> unit_verbs.Overlaps:
         """Return the overlaps of the cluster if these members are the first to get a version that knows none."""
         if any(is_older(member.version, STARTS_FIRST) for member in members):
@@ -337,20 +321,14 @@ class Upgrade:
                 return self._fetch(unit_verbs.OVERLAPS.query())
         return unit_verbs.Overlaps([], [])
 
-    def _cut_off_by(self, members: Sequence[Member]) -> list[str]:
-        """Return the units in further subnets if one of these members gets a version that knows none."""
-        if any(is_older(member.version, ADDS_SUBNETS) for member in members):
-            voters = [row for row in self._fetch(machine_verbs.LIST.query()) if row.role != "agent"]
-            if not any(is_older(row.argosy or UNNAMED, ADDS_SUBNETS) for row in voters):
-                return self._fetch(network_verbs.FURTHER_UNITS.query())
-        return []
-
     def _await_overlaps(self, member: Member) -> None:
         """Wait until no service runs in two versions, since a downgraded host would stop the one that serves."""
         reported = list[str]()
         while on_trial := self._overlaps_lost_by([member]).on_trial:
             if on_trial != reported:
-                self._report(f"waiting until these services have replaced their previous versions: {_some(on_trial)}")
+                self._report(
+                    f"waiting until these services have replaced their previous versions: {listed(on_trial, NAMED_MAX)}"
+                )
                 reported = on_trial
             time.sleep(AGAIN_S)
 
@@ -422,10 +400,6 @@ class Upgrade:
                 if time.monotonic() > until:
                     raise AddError(f"the cluster does not answer {query.command.verb}: {error}") from None
             time.sleep(AGAIN_S)
-
-
-def _some(units: Sequence[str]) -> str:
-    return ", ".join(units[:NAMED_MAX]) + (", and more" if len(units) > NAMED_MAX else "")
 
 
 def reinstall(

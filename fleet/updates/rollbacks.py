@@ -8,6 +8,7 @@ from kernel.boot_record import BootRecord
 from kernel.slot_contents import SlotComparison
 
 from ..version import NAMED_MAX, is_older
+from ._newer_settings import listed
 
 #: The oldest version of Argosy that opens the files of this one.
 OLDEST_READER = "0.7.0"
@@ -64,8 +65,7 @@ def objections(slots: SlotComparison, *, is_member: bool, is_forced: bool) -> It
         )
 
 
-def about_unreadable(settings: Sequence[str]) -> str:
+def about_unreadable(settings: Sequence[str], limit: int = NAMED_MAX) -> str:
     """Return what to say of a version that cannot read these settings of units."""
-    named = ", ".join(settings[:NAMED_MAX]) + (", and more" if len(settings) > NAMED_MAX else "")
     remedy = "it without that setting" if len(settings) == 1 else "them without those settings"
-    return f"cannot read {named}; deploy {remedy}"
+    return f"cannot read {listed(settings, limit)}; deploy {remedy}"

@@ -84,7 +84,9 @@ def test_a_downgrade_names_the_containers_in_them(site: Connected) -> None:
     stem = further(site)[0].removesuffix("0/24")
     affected = sorted(one.unit for one in site.containers("a1") if one.address.startswith(stem))
     session = Mock()
-    session.try_fetch = lambda query, _: msgspec.convert(site.fleet.do(query.command.verb), query.answer)
+    session.try_fetch = lambda query, _: msgspec.convert(
+        site.fleet.do(query.command.verb, **query.command.args), query.answer
+    )
     installed = Mock(machine="a1", version=VERSION, load_s=0, is_compiled=False)
     member = upgrade.Member(Mock(), installed, Path("p"), "0.10.0", is_current=False)
     (risk,) = (risk for risk in upgrade.Upgrade(session, print).risks([member]) if "further subnets" in risk)

@@ -1,0 +1,87 @@
+"""A downgrade names every service that it would harm, whichever version the hosts have."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from actors.local import identity
+from actors.operator.commands.unit import listings
+from cli.provision import upgrade
+from cli.session import ClientSession
+from fleet.version import NAMED_MAX, VERSION
+
+from ..files.site import open_site, until
+from ..shell import SERVICE, Shell, open_shell
+from ..units.test_kept_data import DATA, Case
+
+CONTAINER = "[Container]\nImage=web:1\n"
+KEYS = "[X-Argosy]\nKeys=/config/ read\n"
+
+
+@pytest.fixture
+def shell(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
+    """One host, which announces the version that is the test's parameter."""
+    monkeypatch.setattr(identity, "VERSION", getattr(request, "param", VERSION))
+    monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
+    with open_shell(1) as opened:
+        opened.world.run(2)
+        yield opened
+
+
+def submit(shell: Shell, files: dict[str, str]) -> None:
+    shell.ask("unit.submit", {"files": [{"name": name, "content": content} for name, content in files.items()]})
+
+
+def harms(present: str, wanted: str) -> list[str]:
+    """Return the risks of this change of versions, without the general warnings."""
+    installed = Mock(machine="" if present else "m1", version=present, load_s=0, is_compiled=False)
+    member = upgrade.Member(Mock(), installed, Path("p"), wanted, is_current=False)
+    risks = upgrade.Upgrade(ClientSession(timeout=1.0), print).risks([member])
+    return [risk for risk in risks if "is a downgrade" not in risk]
+
+
+@pytest.mark.parametrize("shell", ["0.10.0"], indirect=True)
+def test_the_containers_that_0_9_would_kill_are_named(shell: Shell) -> None:
+    files = dict.fromkeys(("api.container", "web@.container", "stopped.container"), CONTAINER + KEYS)
+    files |= {"plain.container": CONTAINER, "host.container": f"{CONTAINER}Network=host\n{KEYS}"}
+    submit(shell, {**files, "process.service": f"{SERVICE}\n{KEYS}"})
+    shell.ask("unit.start", {"units": ["api", "web@1", "web@2", "plain", "host", "process"], "no_block": True})
+    (harm,) = harms("0.10.0", "0.9.0")
+    assert harm.startswith("0.9.0 kills containers") and harm.endswith("Keys=: api.service, web@.service")
+    assert harms("", "0.9.0") == [harm], "the machine was not installed from a package"
+    assert harms("0.10.0", VERSION) == harms(VERSION, "0.10.0") == harms("0.9.0", "0.8.0") == []
+
+
+@pytest.mark.parametrize(
+    ("shell", "wanted", "line"),
+    [(VERSION, "0.10.0", "Keys=jobs/ read"), ("0.9.0", "0.7.0", "PreferSite=yes")],
+    indirect=["shell"],
+)
+def test_every_unreadable_service_is_named_although_their_files_are_equal(shell: Shell, wanted: str, line: str) -> None:
+    services = [*(f"s{number:02}.service" for number in range(2 * NAMED_MAX)), "web@.service"]
+    submit(shell, {"plain.service": SERVICE} | dict.fromkeys(services, f"{SERVICE}\n[X-Argosy]\n{line}\n"))
+    shell.ask("unit.start", {"units": ["web@1", "web@2"], "no_block": True})
+    named = ", ".join(f"{line.partition('=')[0]}= in {service}" for service in services)
+    (harm,) = harms(identity.VERSION, wanted)
+    assert harm.endswith(f"{wanted} cannot read {named}; deploy them without those settings")
+
+
+@pytest.mark.parametrize("shell", ["0.10.0"], indirect=True)
+def test_a_check_that_fails_is_a_risk_and_no_obstacle(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    submit(shell, {"plain.service": SERVICE})
+    monkeypatch.setattr(listings, "LISTED_MAX", 0)
+    (harm,) = harms("0.10.0", "0.9.0")
+    assert "could not be listed" in harm and "listed_max" in harm
+
+
+def test_a_restore_is_named_until_it_has_finished() -> None:
+    with open_site() as shell:
+        case = Case(shell)
+        case.restored("aaaa", "--in-place", "--no-block")
+        assert any(harm.endswith(f"these volumes are restored: {DATA}") for harm in harms(VERSION, "0.10.0"))
+        until(shell, lambda: all(row["state"] == "ready" for row in shell.ask("volume.list", {})))
+        assert harms(VERSION, "0.10.0") == []
