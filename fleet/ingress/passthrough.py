@@ -11,6 +11,7 @@ from collections.abc import Callable
 from ..unitfile.ingress.route_options import SECONDS_MAX
 from ..unitfile.ingress.routes import TLS, WILDCARD, host_of, is_stream
 from . import listeners
+from ._refusals import REFUSALS
 from .certificates import names_for
 from .proxy import Layout
 
@@ -19,7 +20,6 @@ MAP = "passthrough.map"
 #: Where the HTTPS frontend accepts the connections that are not passed through.
 SOCKET = "terminate.sock"
 _TERMINATE = "terminate"
-_MISDIRECTED = "421 Misdirected Request: this host name needs a connection of its own, which names it in the handshake"
 
 
 def is_used(layout: Layout) -> bool:
@@ -63,7 +63,7 @@ backend {_TERMINATE}
 
 def misdirected_rules() -> str:
     """The rules of the HTTPS frontend.  A browser may reuse a connection for every name in a wildcard certificate."""
-    answer = f'status 421 content-type text/plain string "{_MISDIRECTED}\\n"'
+    answer = REFUSALS["misdirected"].answer()
     is_passed = f"{{ var(txn.passthrough) -m found }} !{{ var(txn.passthrough) -m str {_TERMINATE} }}"
     is_health_check = f"{{ path {listeners.READY_PATH} {listeners.ALIVE_PATH} }}"
     return f"""\

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 import msgspec
 from msgspec import Struct
 
+from ._refusals import REFUSALS
+
 #: HAProxy's ring buffers and their bytes.  Errors are also in one of their own, which successes do not overwrite.
 RINGS = {"requests": 4 << 20, "errors": 1 << 20}
 #: The most requests in an answer, and the logged characters of a host name or a path.
@@ -39,19 +41,6 @@ _ENDINGS = {
     "K": "the ingress closed the connection, because the instance stops or is lost",
     "P": "the body is not valid HTTP",
     "R": "HAProxy ran out of memory, sockets or ports",
-}
-#: By the word that a rule has put into ``txn.reason``.
-_REFUSALS = {
-    "address": "the route does not allow this address",
-    "password": "the password is missing or wrong",
-    "secret": "the secret with the route's passwords is missing or unusable",
-    "login": "the login service has no instance, or did not answer in time",
-    "stranger": "the login service has not admitted the request",
-    "guesses": "the client has sent too many wrong passwords",
-    "rate": "the client has exceeded the route's rate limit",
-    "maintenance": "the application is in maintenance",
-    "misdirected": "the host name is passed through, but the handshake named another",
-    "path": "the path is ambiguous, and could evade a route's protection",
 }
 _LOCAL = {"unrouted": "no route has this host name and path", "challenges": "not a token of ACME"}
 _NO_SERVER = "<NOSRV>"
@@ -166,7 +155,7 @@ def _reason(line: _Line) -> str:
     if line.connection_error not in ("", "-", "Success"):
         return f"the connection failed: {line.connection_error}"
     if line.refusal != "-":
-        return _REFUSALS.get(line.refusal, line.refusal)
+        return REFUSALS[line.refusal].for_log if line.refusal in REFUSALS else line.refusal
     if line.server == "hold" and line.status == ABANDONED:
         return "the request was held, and dropped because its client had left"
     if line.ending == "SC" and line.server == _NO_SERVER:
