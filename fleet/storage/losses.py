@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
+from ..cluster._label_advice import label_advice
 from .cluster import COPIES, Member, Spread, StorageCluster
 from .status import StorageStatus
 
@@ -41,6 +42,9 @@ def outage_without(
     spread = f"argosy storage spread {over}"
     if len({domains.get(member.machine, "") for member in cluster.staying}) >= COPIES:
         return Outage(reason, f"Spread the storage over the {over}; the command first says how much data moves", spread)
+    unlabelled = [member.name for member in cluster.staying if not domains.get(member.machine)]
+    if unlabelled and over is Spread.SITES:
+        return Outage(reason, *label_advice(unlabelled))
     enable = "argosy storage enable --machine MACHINE"
     return Outage(reason, f"Add members until the storage has {COPIES} {over}, and spread it", f"{enable} && {spread}")
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Literal
 
+from ..cluster._label_advice import label_advice
 from ..cluster._quorum import Votes
 from ..cluster.failure_domains import Domain, Level
+from ..cluster.sites import UNLABELLED
 from ..cluster.vote_spread import VoteSpread
 from ..cluster.voters import VOTERS_ACCEPTED
 from ..unitfile.limits import shortened
@@ -50,6 +52,9 @@ def _quorum_advice(domain: Domain, votes: Votes, equipment: Equipment) -> tuple[
     if can_spread(len(votes.voters)):
         remedy = "The votes spread by themselves once all members are upgraded, work and reach each other. To check"
         return remedy, argosy("doctor")
+    unlabelled = [votes.names[member] for member, location in votes.members.items() if location.site == UNLABELLED]
+    if unlabelled and domain.level is Level.SITE:
+        return label_advice(unlabelled)
     size = min(filter(can_spread, VOTERS_ACCEPTED), key=lambda size: abs(size - len(votes.voters)), default=0)
     if size:
         cost = ", though they outlast fewer lost machines" if size < len(votes.voters) - 1 else ""

@@ -266,6 +266,15 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
             machines.run(command)
 
 
+def test_installing_by_hand_ends_with_a_clean_doctor(machines: Machines) -> None:
+    """Missing precautions leave the exit status at 0, so only the output shows them."""
+    *steps, last = commands(ROOT / "docs" / "advanced" / "by-hand.md")
+    for command in steps:
+        machines.run(command)
+    assert last.text.startswith("argosy doctor")
+    wait_until("a clean report", lambda: machines._said(last.machine, last.text).endswith("\nno problems\n"))
+
+
 @before_merge
 def test_no_exception_outlives_its_command() -> None:
     """Each entry must match a command on some page."""

@@ -125,3 +125,19 @@ def test_a_floating_address_that_cannot_leave_its_site_makes_that_site_fatal(sta
     assert fatal_with(m1="1", m2="2", m3="") == ()
     assert fatal_with(m1="1", m2="", m3="") == ("a",)
     assert "without site a, no machine could hold the floating address" in status(user)
+
+
+@pytest.mark.parametrize("sites", ["bc", "aa"])
+def test_machines_without_a_site_are_labelled_before_any_is_added(start, sites):
+    """The advice helps whether they turn out to be in other sites, or in the same one as the labelled machine."""
+    user = start(servers_in("abc"), has_storage=True)
+    for machine in ("m2", "m3"):
+        user.insist("machine", "metadata", machine, "site=")
+    obstacles = {obstacle.kind: obstacle.fix for obstacle in user.verdict(SHOP).sites.obstacles if obstacle.is_certain}
+    fix = "argosy machine metadata m2 site=SITE && argosy machine metadata m3 site=SITE"
+    assert obstacles == {"quorum": fix, "storage": fix}
+    assert fix in " ".join(user.run("doctor").output.split())
+
+    for command, site in zip(fix.split(" && "), sites, strict=True):
+        user.insist(*command.replace("SITE", site).split()[1:])
+    assert "obstacle" not in user.run("doctor").output
