@@ -115,6 +115,9 @@ class BackupRun:
         self._save()
         is_capture = bool(catalog.application_of(self._job.series))
         flaw = None if is_capture else self._tend_repository()
+        if is_capture:  # The application's backup reads only the last lines of this log.
+            for volume, error in self._failed.items():
+                logger.warning("error: the backup of %s has failed: %s", volume, error)
         if self._failed:
             return 1
         return exit_status(next(iter(self._unsafe), None), flaw)

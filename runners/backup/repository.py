@@ -43,9 +43,10 @@ NOT_REMOVED = re.compile(
     r"Remove\(<(?!lock)\w+/\w+>\).*(403|[Ff]orbidden|[Dd]enied|not permitted)|unable to remove (?!lock)"
 )
 #: A line in which restic says that a file system or an object store is full, unless that is its temporary folder.
+#: The words do not count as part of a path or a host name.
 FULL = re.compile(
-    r"restic: (?!.*restic-temp-pack).*"
-    r"(no space left|quota|insufficient storage|storage ?full|minimum free|cap exceeded)",
+    r"restic: (?!.*restic-temp-pack).*(?<!\S)[^\s/]*"
+    r"(no space left|quota|insufficient storage|storage ?full|minimum free|cap exceeded)(?![^\s/]*/|[\w-]*\.\w)",
     re.IGNORECASE,
 )
 #: restic's exit status if it has left files out.
@@ -163,19 +164,30 @@ def tag(snapshot: str, add: str = "", remove: str = "") -> None:
 def forget(expired: Sequence[Snapshot]) -> None:
     """Delete backups, and the data that only they have; raises ``Locked`` while the repository is in use."""
     if expired:
-        try:
-            result = restic().run(["forget", "--quiet", "--prune", *(one.id for one in expired)], gives_up=NOT_REMOVED)
-        except VolumeError as error:
-            if not FULL.search(str(error)) or {one.id for one in expired} & {one.id for one in snapshots()}:
-                raise
-            # restic deletes no data until it has rewritten the files that are partly in use, which needs room.
-            result = restic().run(["prune", "--quiet", "--max-repack-size=0"], gives_up=NOT_REMOVED)
-        if NOT_REMOVED.search(result.errors):
-            raise VolumeError(result.message)
+        _delete([one.id for one in expired])
         # 'argosy app backups' lists an application's backup by the id of its manifest, and not by those of its parts.
         whole = {snapshot.series for snapshot in expired if snapshot.volume == MANIFEST}
         listed = (snapshot for snapshot in expired if snapshot.volume == MANIFEST or snapshot.series not in whole)
         logger.info("deleted the old backups %s", " ".join(found.id[:8] for found in listed if found.volume != NOTE))
+
+
+def prune() -> None:
+    """Delete the data that failed backups and interrupted deletions have left; raises as :func:`forget` does."""
+    _delete([])
+
+
+def _delete(ids: list[str]) -> None:
+    """Delete these snapshots, if any, and all data that no other needs."""
+    command = ["forget", "--quiet", "--prune", *ids] if ids else ["prune", "--quiet"]
+    try:
+        result = restic().run(command, gives_up=NOT_REMOVED)
+    except VolumeError as error:
+        if not FULL.search(str(error)) or set(ids) & {one.id for one in snapshots()}:
+            raise
+        # restic deletes no data until it has rewritten the files that are partly in use, which needs room.
+        result = restic().run(["prune", "--quiet", "--max-repack-size=0"], gives_up=NOT_REMOVED)
+    if NOT_REMOVED.search(result.errors):
+        raise VolumeError(result.message)
 
 
 def _save(

@@ -52,19 +52,29 @@ def repairs_cause(policy: Policy, error: str) -> bool:
 
 
 def makes_room(policy: Policy, is_own: Callable[[Snapshot], bool], error: str) -> bool:
-    """After a frequent backup has failed for lack of room: delete the expired ones now, and return whether any went."""
+    """After a frequent backup has failed for lack of room: delete the expired ones now, and return whether any went.
+
+    If none has expired, only the data that no backup needs is deleted. That includes what the failed backup has
+    uploaded, so repeating it at once would usually fill the repository again.
+    """
     if policy.keep == KEEP_ALL or not repository.FULL.search(error):
         return False
     try:
         snapshots = repository.snapshots()
         if backup_notes.last_check(snapshots, time.time())[1].outcome is backup_notes.Outcome.DAMAGED:
-            return False  # The oldest backups may be the best now.
+            raise VolumeError("its last check found damage, so the oldest backups may be the best; give it more space")
         expired = expiry.expired(snapshots, time.time(), lambda one: policy if is_own(one) else Policy.of_snapshot(one))
-        if expired and _check(snapshots, policy, is_urgent=True) is not None:
+        if _check(snapshots, policy, is_urgent=True) is not None:
             return False  # The newest backups of a frequent schedule have not been checked before.
-        repository.forget(expired)
+        if expired:
+            repository.forget(expired)
+        else:
+            repository.prune()
     except VolumeError as refusal:
-        logger.warning("warning: the expired backups could not be deleted to make room: %s", refusal)
+        why = str(refusal)
+        if repository.FULL.search(why):
+            why += "; restic needs room even to delete, so free a few megabytes or raise the quota, and back up again"
+        logger.warning("warning: no room could be made in the full repository: %s", why)
         return False
     if expired:
         logger.info("the repository was full, so the backup is repeated")

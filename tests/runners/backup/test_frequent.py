@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import logging
 import os
+import shutil
 import subprocess
 import time
+from contextlib import ExitStack
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from cli.apps.backups import backup
 from fleet.backups._history import cost_of
 from fleet.backups.catalog import AppBackup
 from fleet.backups.jobs import Flaw
+from fleet.backups.notes import WHOLE, Outcome
 from fleet.backups.policy import Policy
 from kernel.ports import VolumeError
 from runners.backup import integrity, repository, upkeep
@@ -79,6 +84,9 @@ def test_the_next_backup_repeats_the_failed_check_of_a_small_repository(machine,
         "pg_dump: could not write to file base/pgsql_tmp/1: No space left on device",
         "pg_dump: permission denied for table quota",
         "restic: Fatal: unable to save snapshot: write /tmp/restic-temp-pack-12: no space left on device",
+        "restic: Fatal: unable to save snapshot: open /mnt/quota/data/1: read-only file system",
+        "restic: Fatal: unable to open repository at /mnt/no-quota: permission denied",
+        "restic: Fatal: dial tcp: lookup s3.quota.example: no such host",
     ],
 )
 def test_only_a_full_repository_makes_expired_backups_give_way(monkeypatch, error):
@@ -98,3 +106,64 @@ def test_a_full_repository_keeps_the_good_backups_if_the_newest_is_damaged(machi
     monkeypatch.setattr(repository, "save_files", refuse)
     assert machine.back_up(policy=Policy(1), is_frequent=True) == 1
     assert good.id in [one.id for one in saved()]
+
+
+def small_repository(machine, monkeypatch) -> Path:
+    """Use a repository on a disk of 8 MiB, and fill 6 MiB with one backup that is kept and two that have expired."""
+    disk = machine.lib / "b"
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "none", disk], check=True)
+    machine.use(str(disk / "repository"), monkeypatch)
+    assert [back_up_new_rows(machine) for _ in range(3)] == [0, 0, 0]
+    return disk
+
+
+def back_up_new_rows(machine) -> int:
+    (machine.lib / "a/rows").write_bytes(os.urandom(2 * MIB))
+    return machine.back_up(policy=Policy(1), is_frequent=True)
+
+
+def test_data_that_no_backup_needs_does_not_keep_a_repository_full(machine, monkeypatch, each_restic):
+    small_repository(machine, monkeypatch)
+    repository.restic().run(["forget", *(one.id for one in saved()[:-1])])  # An interrupted deletion ends here.
+    (kept,) = saved()
+    assert [back_up_new_rows(machine) for _ in range(2)] == [1, 0]
+    assert saved()[0] == kept
+    repository.restic().run(["check", "--read-data"])
+
+
+def test_a_repository_without_a_free_byte_names_the_remedy(machine, monkeypatch, caplog):
+    disk = small_repository(machine, monkeypatch)
+    (disk / "other").write_bytes(bytes(shutil.disk_usage(disk).free))
+    assert back_up_new_rows(machine) == 1 and len(saved()) == 3
+    assert "free a few megabytes" in caplog.text
+    os.truncate(disk / "other", (disk / "other").stat().st_size - MIB)
+    assert back_up_new_rows(machine) == 0
+
+
+def test_a_full_and_damaged_repository_says_why_nothing_is_deleted(machine, monkeypatch, caplog):
+    small_repository(machine, monkeypatch)
+    repository.save_note([WHOLE._replace(outcome=Outcome.DAMAGED).tag])
+    assert back_up_new_rows(machine) == 1 and len(saved()) == 3
+    assert "its last check found damage" in caplog.text
+
+
+def test_the_log_of_a_capture_ends_with_its_failure(machine, monkeypatch, caplog):
+    """An application's backup reads only the last lines, to report the cause and to make room."""
+    caplog.set_level(logging.INFO, "argosy.backup")
+    small_repository(machine, monkeypatch)
+    (machine.lib / "a/rows").write_bytes(os.urandom(2 * MIB))
+    with ExitStack() as cleanup:
+        for name in "cde":
+            (machine.lib / name).mkdir()
+            cleanup.callback(shutil.rmtree, machine.lib / name)
+            (machine.lib / name / "file").write_text(name)
+        assert machine.back_up("acde", series="app-blog") == 1
+    assert repository.FULL.search("\n".join(caplog.messages[-backup._LOG_LINES :]))
+
+
+@pytest.mark.parametrize(
+    "cause",
+    ["write /mnt/quota/data/1: disk quota exceeded", "Error response code QuotaExceeded.", "storageQuotaExceeded"],
+)
+def test_an_exceeded_quota_counts_as_a_full_repository(cause):
+    assert repository.FULL.search(f"restic: Fatal: unable to save snapshot: {cause}")

@@ -79,6 +79,7 @@ class BackupServices(logging.Handler):
         patch.setattr(repository, "snapshots", self._snapshots)
         patch.setattr(repository, "save_dump", self._save_dump)
         patch.setattr(repository, "forget", self._forget)
+        patch.setattr(repository, "prune", lambda: None)
         patch.setattr(repository, "time_option", lambda moment: f"--time={moment}")
         patch.setattr(repository, "opened_dump", lambda wanted: nullcontext(io.BytesIO(self._content(wanted)).read))
         patch.setattr(volume_backups, "_with_backups", with_dumps)
