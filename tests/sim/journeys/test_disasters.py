@@ -111,3 +111,60 @@ def test_data_that_was_restored_without_a_release_is_not_called_lost(tmp_path: P
         assert "brings it back" not in new.run("app", "backup", "blog", ADDRESS).output
         new.ok("app", "restore", "blog")
         assert b"posts" in new.fleet.data["m1"]["blog.rows"]
+
+
+def back_up(site: Site, kind: str) -> str:
+    done = site.run(kind, "backup", "blog" if kind == "app" else "blog.rows", ADDRESS)
+    assert done.exit_code == 0, done.output
+    return done.output
+
+
+def lost_volume(folder: Path, kind: str = "volume", days_ago: int = 0) -> Site:
+    with ExitStack() as stack:
+        old = new_server(stack, folder)
+        old.containers.write("blog", "posts")
+        back_up(old, kind)
+    make_older(old, days_ago)
+    return old
+
+
+def make_older(site: Site, days: int) -> None:
+    site.backups.saved[:] = [(replace(one, time=one.time - days * 86400), data) for one, data in site.backups.saved]
+
+
+@pytest.mark.parametrize(("before", "after"), [("volume", "volume"), ("app", "volume"), ("volume", "app")])
+def test_the_first_backup_of_a_single_volume_does_not_pass_for_the_lost_data(tmp_path, before, after) -> None:
+    old = lost_volume(tmp_path, before)
+    with ExitStack() as stack:
+        new = new_server(stack, tmp_path, old)
+        said = back_up(new, after)
+        refused = new.run("volume", "restore", "blog.rows")
+        assert refused.exit_code == 1, refused.output
+        option = re.findall(r"--snapshot \w+", refused.output)[0]
+        assert after == "app" or f"'argosy volume restore blog.rows {option}' brings it back" in said
+        new.ok("volume", "restore", "blog.rows", *option.split())
+        assert new.run("volume", "restore", "blog.rows").exit_code == 1  # The latest is still the empty one.
+        assert "another cluster" not in back_up(new, after)
+        new.ok("volume", "restore", "blog.rows")
+        assert b"posts" in new.fleet.data["m1"]["blog.rows"]
+
+
+def test_a_volume_that_was_restored_first_is_not_called_lost(tmp_path: Path) -> None:
+    old = lost_volume(tmp_path)
+    with ExitStack() as stack:
+        new = new_server(stack, tmp_path, old)
+        new.ok("volume", "restore", "blog.rows", ADDRESS)
+        assert "brings it back" not in back_up(new, "volume")
+        new.ok("volume", "restore", "blog.rows")
+
+
+def test_a_restore_is_not_refused_once_the_record_of_an_earlier_one_may_have_expired(tmp_path: Path) -> None:
+    old = lost_volume(tmp_path, days_ago=8)
+    with ExitStack() as stack:
+        new = new_server(stack, tmp_path, old)
+        assert "brings it back" in back_up(new, "volume")
+        warned = new.run("volume", "restore", "blog.rows")
+        assert warned.exit_code == 0 and "may lack the data" in warned.output
+        make_older(new, 8)
+        silent = new.run("volume", "restore", "blog.rows")
+        assert silent.exit_code == 0 and "may lack the data" not in silent.output

@@ -22,6 +22,7 @@ from ....storage.lender import LENDER
 from ....storage.messages import HOLD_S
 from ....unit_manager import UnitManager
 from ....volume_worker import LIST_S
+from ..._state import _former_data as former_data
 from ..._state.repositories import identify_on, is_too_old, keeping_client, read_snapshots, repository_of, sample_ids
 from ..._state.volumes import all_copies, find_copy, is_replicated, with_volumes
 from ...call import Call
@@ -73,7 +74,12 @@ async def initialize(call: Call, args: InitializeArguments) -> str | None:
     destination = await open_destination(call, machine, address, args.new_repository)
     if destination.writes:
         await call.transaction([], destination.writes)
-    return destination.warning or None
+    warnings = [destination.warning] if destination.warning else []
+    service = fleet.unit(f"{backups.unit_stem(volume)}.service")
+    if service is None or backups.repository_in(service.content) != address:
+        snapshots = await read_snapshots(call, machine, address, create=False)
+        warnings += former_data.about_first_volume_backup(fleet, volume, snapshots)
+    return "; ".join(warnings) or None
 
 
 async def open_destination(call: Call, machine: str, address: str, allows_new: bool) -> Destination:

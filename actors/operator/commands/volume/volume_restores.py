@@ -63,11 +63,11 @@ async def plan(call: Call, args: RestoreArguments) -> RestoreSource:
         backup = files_for(listing, args.volume, args.snapshot)
     except ValueError as error:
         raise Failed(str(error)) from None
-    if args.snapshot == "latest":
-        former_data.refuse_guess_for_volume(call.fleet, listing, backup)
+    is_guess = args.snapshot == "latest"
+    doubts = former_data.refuse_guess_for_volume(call.fleet, listing, backup, call.wall()) if is_guess else ()
     copy = all_copies(call.fleet).get((args.volume, draft.source))
     warnings = second_copies(call.fleet, replace(draft, units=tuple(copy.units))) if copy is not None else ()
-    return RestoreSource(backup.id, backup.volume, backup.time, warnings + cancellations)
+    return RestoreSource(backup.id, backup.volume, backup.time, doubts + warnings + cancellations)
 
 
 async def restore(call: Call, args: RestoreArguments) -> OperationRow:
