@@ -173,7 +173,7 @@ def is_open_to_containers(path: str, method: str = "GET") -> bool:
 
 def is_method_of_containers(path: str) -> bool:
     """Return whether a unit may call a v3 method inside its own container."""
-    if path in ("/cluster/member/list", "/maintenance/status"):
+    if path in ("/cluster/member/list", "/maintenance/status", "/maintenance/alarm"):
         return True
     return path.startswith(V3_KEY_METHODS) and path != "/kv/compaction"
 

@@ -128,6 +128,8 @@ class Call:
     def need_right(self, right: Right) -> None:
         """Raise unless the caller has this right."""
         policy = self.backend.policy
+        if self.placed is not None and right is not Right.ANY:
+            raise _denied(CONFINED)
         if not policy.has_right(self.exchange, self.user, right):
             raise _denied("" if right is Right.ROOT else policy.administrators_only)
 

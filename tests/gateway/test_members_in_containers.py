@@ -61,8 +61,10 @@ def exchange(sent: bytes, caller: Caller = CONTAINER, has_users: bool = False) -
     return b"".join(written)
 
 
-def ask(request: str, caller: Caller = CONTAINER, header: str = "", has_users: bool = False) -> tuple[int, bytes]:
-    sent = f"{request} HTTP/1.1\r\nHost: localhost\r\n{header}Content-Length: 2\r\n\r\n{{}}"
+def ask(
+    request: str, caller: Caller = CONTAINER, header: str = "", has_users: bool = False, content: str = "{}"
+) -> tuple[int, bytes]:
+    sent = f"{request} HTTP/1.1\r\nHost: localhost\r\n{header}Content-Length: {len(content)}\r\n\r\n{content}"
     head, _, body = exchange(sent.encode(), caller, has_users).partition(b"\r\n\r\n")
     return int(head.split()[1]), body
 
@@ -115,6 +117,19 @@ def test_the_status_shows_faults_without_their_machine(monkeypatch: pytest.Monke
     assert status["errors"] == ["etcdserver: no leader", f"memberID:{NUMBER} alarm:NOSPACE "]
     assert not status.keys() & {"leader", "isLearner"}
     assert ask("GET /v2/members/leader")[0] == 503
+
+
+def test_the_alarms_are_those_of_that_member(monkeypatch: pytest.MonkeyPatch) -> None:
+    """From version 3.5 on, ``etcdctl endpoint health`` fails unless it can list them."""
+    assert "alarms" not in document("POST /v3/maintenance/alarm")
+    monkeypatch.setattr(apis, "STATUS", replace(STATUS, disk_full="the log"))
+    assert document("POST /v3/maintenance/alarm")["alarms"] == [{"memberID": str(NUMBER), "alarm": "NOSPACE"}]
+
+
+@pytest.mark.parametrize("action", ["ACTIVATE", "DEACTIVATE"])
+def test_alarms_cannot_be_changed(action: str) -> None:
+    status, body = ask("POST /v3/maintenance/alarm", content=json.dumps({"action": action, "alarm": "NOSPACE"}))
+    assert status == 403 and b"a container reaches only" in body
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,7 @@ from cli.demo.lab.network import in_network
 from fleet.unitfile.container._store_access import ADDRESS, ENDPOINT
 from gateway.http.clients import SERVICE_CALLS_MAX
 
+from ... import real_etcd
 from ...waiting import PATIENCE_S, wait_until
 from ..network import clients
 from ..network.site import Site, missing
@@ -130,7 +131,7 @@ def test_no_other_key_or_route_is_open(project: Project, service: str) -> None:
     statuses = {request: client.status(*request) for request in requests}
     assert set(statuses.values()) <= {401, 403}, statuses
     calls = ["get /private/key", "get --prefix /", "put /config/db evil", "del --prefix /services/", f"put {LOCK} x"]
-    calls += ["compaction 1", "member remove 1", "user list", "auth enable", "alarm list", "lock /private/lock true"]
+    calls += ["compaction 1", "member remove 1", "user list", "auth enable", "defrag", "lock /private/lock true"]
     answers = {call: client.etcdctl(*call.split()) for call in calls}
     assert all("permission denied" in answer for answer in answers.values()), answers
 
@@ -143,6 +144,9 @@ def test_a_client_that_follows_the_members_stays_at_its_endpoint(project: Projec
     assert member["clientURLs"] == [found["Endpoint"]] == [ENDPOINT]
     assert member["ID"] == found["Status"]["leader"] == found["Status"]["header"]["member_id"]
     assert client.run("curl", "-s", f"{ENDPOINT}/v2/machines").stdout == ENDPOINT
+    options = (f"--endpoints={ENDPOINT}", "--dial-timeout=60s", "--command-timeout=60s", "--cluster")
+    health = client.run(str(real_etcd.program("etcdctl")), "endpoint", "health", *options)
+    assert health.returncode == 0, health.stderr
 
 
 def test_a_lease_of_somebody_else_is_out_of_reach(project: Project) -> None:
