@@ -35,6 +35,7 @@ from ..units.origins import checkout_at
 from ._client_proxies import proxy_warnings
 from ._process_groups import ProcessGroups
 from ._stated_name import differs_from_folder, stated_name
+from ._written_keys import written_keys
 from .compose_includes import Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
@@ -274,7 +275,7 @@ def read_translator(
         written=msgspec.json.decode(to_json(reading.written)) if b"x-argosy" in reading.written.lower() else None,
         included_values=_values_from_includes(compose, named_files or [file], own_env_files, unset_variables),
         inactive_services=_inactive_services(program, options, document) if inactive_profiles else {},
-        uninterpolated_keys=_uninterpolated_keys(program, options, document),
+        uninterpolated_keys=_uninterpolated_keys(program, options, document, named_files),
     )
     own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if read_file.is_file()])
     invocation = invocation_of(
@@ -474,8 +475,10 @@ def _inactive_services(program: _Program, options: list[str], active: _Document)
     return {name: service.profiles for name, service in inactive.items() if service.profiles}
 
 
-def _uninterpolated_keys(program: _Program, options: list[str], document: _Document) -> dict[str, list[str]]:
-    """Return each service's ``x-argosy.keys`` with its variables, or nothing if Compose cannot leave those in place.
+def _uninterpolated_keys(
+    program: _Program, options: list[str], document: _Document, named_files: Sequence[Path]
+) -> dict[str, list[str]]:
+    """Return each service's ``x-argosy.keys`` with its variables.
 
     That takes another run of Compose, so it is done only for a project that names keys.
     """
@@ -487,7 +490,7 @@ def _uninterpolated_keys(program: _Program, options: list[str], document: _Docum
     except _Unfinished:
         raise
     except (ProjectError, msgspec.DecodeError, ValueError):
-        return {}
+        return written_keys(named_files or [program.directory / default for default in (*FILE_NAMES, *OVERRIDES)])
     found = {name: one.extension.keys for name, one in services.items() if isinstance(one.extension, _Keys)}
     return {name: [keys] if isinstance(keys, str) else keys for name, keys in found.items()}
 

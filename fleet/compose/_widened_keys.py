@@ -15,8 +15,12 @@ _DOLLAR = "\1"
 
 
 def widenings(written: Sequence[str], resolved: Sequence[str]) -> Iterator[str]:
-    """Yield a warning for each widened entry, given the entries before and after Compose has replaced the variables."""
-    for before, after in zip(written, resolved, strict=False):
+    """Yield a warning for each widened entry, given the entries before and after Compose has replaced the variables.
+
+    The lists are aligned at their ends, because a later file either adds to the entries or replaces them.
+    """
+    count = min(len(written), len(resolved))
+    for before, after in zip(written[len(written) - count :], resolved[len(resolved) - count :], strict=True):
         pairs = zip(_with_gaps(before).split(","), after.split(","), strict=False)
         if any(_is_widened(pattern.split(), entry.split()) for pattern, entry in pairs):
             yield (

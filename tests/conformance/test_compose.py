@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -142,6 +143,37 @@ def test_an_empty_variable_in_a_key_is_named(shop: Path, monkeypatch: pytest.Mon
     (shop / "compose.override.yaml").write_text("services: {web: {x-argosy: {keys: ['/tenants/${STAGE} read']}}}")
     warning = "warning: web: x-argosy.keys: an unset or empty variable has widened '/tenants/${STAGE} read'"
     assert (warning in notes(read_compose(shop))) is (not stage)
+
+
+@pytest.mark.parametrize("version", ["oldest", "current"])
+@pytest.mark.parametrize(
+    "more",
+    [
+        "  files: {image: files:1, volumes: ['${DATA:-./data}:/data:ro']}",
+        "name: shop-${SUFFIX:-live}",
+        "include: ['${PART:-part}.yaml']",
+    ],
+    ids=["mount", "name", "include"],
+)
+def test_an_empty_variable_is_named_if_compose_needs_the_values_of_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str, more: str
+) -> None:
+    monkeypatch.delenv("STAGE", raising=False)
+    if version == "oldest":
+        monkeypatch.setenv("ARGOSY_COMPOSE", str(docker_compose.oldest_program()))
+    files = {
+        "compose.yaml": "x-shared: &shared {image: web:1, x-argosy: {keys: ['/tenants/${STAGE} read']}}\n"
+        f"services:\n  web: {{<<: *shared}}\n  worker: {{<<: [*shared]}}\n{more}",
+        "compose.override.yaml": "services: {worker: {user: !reset '', x-argosy: {keys: ['jobs/${STAGE} write']}}}",
+        "part.yaml": "services: {part: {image: part:1}}",
+        "data/file": "",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    said = notes(read_compose(tmp_path))
+    assert re.search(r"web.*has widened '/tenants/\$\{STAGE\} read'", said), said
+    assert re.search(r"worker.*has widened 'jobs/\$\{STAGE\} write'", said), said
 
 
 def test_keys_without_a_slash_wait_for_the_upgrade(shop: Path) -> None:
