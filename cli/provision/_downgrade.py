@@ -26,6 +26,8 @@ from .ssh_install import AddError
 #: The first version that offers the store inside containers. Earlier ones take such a container for a sealed one that
 #: has lost its seal, and kill it. They do read ``Keys=``, so no table of keys declares this.
 _STORE_INSIDE_SINCE = "0.10.0"
+#: The first version that answers a container's requests for the store's members and status.
+_MEMBERS_INSIDE_SINCE = "0.11.0"
 _Answer = TypeVar("_Answer")
 
 
@@ -57,7 +59,7 @@ class Downgrade:
 
         A failed check is a warning too, because the downgrade may be the repair of a version that does not answer.
         """
-        for check in (self._unreadable, self._killed, self._cut_off, self._half_restored):
+        for check in (self._unreadable, self._killed, self._cut_off, self._half_restored, self._without_members):
             try:
                 yield from check()
             except AddError as error:
@@ -74,15 +76,10 @@ class Downgrade:
             yield f"the downgrade stops services, because {self._wanted} {about_unreadable(settings, LISTED_MAX)}"
 
     def _killed(self) -> Iterator[str]:
-        services = set[str]()
-        for file, text in self._files if self._loses(_STORE_INSIDE_SINCE) else ():
-            with suppress(ValueError):  # It is a timer, or only the hosts' version reads it.
-                if file.desired is Desired.LAUNCHED and wants_listener(parser.load(file.unit, text)[0]):
-                    services.add(service_of(file.unit))
-        if services:
+        if self._loses(_STORE_INSIDE_SINCE) and (services := self._with_store_inside()):
             yield (
                 f"{self._wanted} kills containers that have the store on their loopback, and only a restart policy "
-                f"brings them back; first deploy these without x-argosy.keys or Keys=: {listed(sorted(services))}"
+                f"brings them back; first deploy these without x-argosy.keys or Keys=: {listed(services)}"
             )
 
     def _cut_off(self) -> Iterator[str]:
@@ -100,6 +97,23 @@ class Downgrade:
                 f"{self._wanted} cannot continue a restore with --in-place, which would leave its services without "
                 f"their data; wait until these volumes are restored: {listed(volumes)}"
             )
+
+    def _without_members(self) -> Iterator[str]:
+        is_due = self._loses(_MEMBERS_INSIDE_SINCE) and not self._loses(_STORE_INSIDE_SINCE)
+        if is_due and (services := self._with_store_inside()):
+            yield (
+                f"{self._wanted} does not tell containers the store's members, so Patroni demotes its primary unless "
+                f"it uses the v2 API with use_proxies; check whether these ask for the members: {listed(services)}"
+            )
+
+    def _with_store_inside(self) -> list[str]:
+        """Return the launched services whose containers have the store on their loopback."""
+        services = set[str]()
+        for file, text in self._files:
+            with suppress(ValueError):  # It is a timer, or only the hosts' version reads it.
+                if file.desired is Desired.LAUNCHED and wants_listener(parser.load(file.unit, text)[0]):
+                    services.add(service_of(file.unit))
+        return sorted(services)
 
     def _loses(self, first_version: str) -> bool:
         return is_older(self._wanted, first_version) and not is_older(self._present, first_version)

@@ -53,7 +53,18 @@ def test_the_containers_that_0_9_would_kill_are_named(shell: Shell) -> None:
     (harm,) = harms("0.10.0", "0.9.0")
     assert harm.startswith("0.9.0 kills containers") and harm.endswith("Keys=: api.service, web@.service")
     assert harms("", "0.9.0") == [harm], "the machine was not installed from a package"
-    assert harms("0.10.0", VERSION) == harms(VERSION, "0.10.0") == harms("0.9.0", "0.8.0") == []
+    assert harms("0.10.0", VERSION) == harms("0.9.0", "0.8.0") == []
+
+
+def test_the_containers_that_0_10_would_not_tell_the_members_are_named(shell: Shell) -> None:
+    submit(shell, {"plain.container": CONTAINER, "db.container": CONTAINER + KEYS})
+    shell.ask("unit.start", {"units": ["plain"], "no_block": True})
+    assert harms(VERSION, "0.10.0") == []
+    shell.ask("unit.start", {"units": ["db"], "no_block": True})
+    (harm,) = harms(VERSION, "0.10.0")
+    assert "Patroni demotes its primary" in harm and harm.endswith(": db.service")
+    (harm,) = harms(VERSION, "0.9.0")
+    assert harm.startswith("0.9.0 kills containers")
 
 
 @pytest.mark.parametrize(
