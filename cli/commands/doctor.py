@@ -17,7 +17,7 @@ from fleet.troubles.report import NAMES_MAX, Check, Outcome, Problem, Report, by
 from fleet.troubles.trouble import Incident, Severity
 
 from ..doctor import local
-from ..doctor._repeats import by_kind, by_remedy, by_wording, kind_of, merged_notes, name_of, wording_of
+from ..doctor._repeats import by_kind, by_remedy, by_wording, first_remedies, kind_of, merged_notes, name_of, wording_of
 from ..doctor.destinations import with_destinations
 from ..doctor.examination import UNREACHABLE as NO_HOST
 from ..doctor.examination import Examination
@@ -179,13 +179,14 @@ def _problems(alike: list[Problem]) -> Iterator[tuple[str, str]]:
 
 
 def _kind(findings: list[Problem], printed_edits: set[tuple[str, str]]) -> Iterator[tuple[str, str]]:
-    """Findings of one kind, with an example of each remedy. An application's edit is printed only once."""
+    """Findings of one kind, with examples of the first remedies. An application's edit is printed only once."""
     first = findings[0]
     heading = f"{first.label}: {kind_of(first)}, {len(findings)} times: {some(map(name_of, findings))}"
     yield heading, _STYLES[first.severity]
     previous: Hashable = None
     remedies = by_remedy(findings)
-    for alike in remedies:
+    shown, omitted = first_remedies(remedies)
+    for alike in shown:
         wordings = by_wording(alike)
         for example, *_ in wordings[:NAMES_MAX]:
             if wording_of(example) != previous:
@@ -203,6 +204,8 @@ def _kind(findings: list[Problem], printed_edits: set[tuple[str, str]]) -> Itera
         printed_edits.add((example.app, example.edit))
         if len(alike) > 1 and (len(remedies) > 1 or len(by_fix(alike)) > 1):
             yield f"  Likewise for {some(map(name_of, alike[1:]))}.", ""
+    if omitted:
+        yield f"  The remedies differ for {some(map(name_of, omitted))}; --verbose prints them.", ""
     if first.is_advice:
         yield f"  id: {kind_of(first)} for all, or one like {first.id}", "dim"
     yield "", ""

@@ -10,6 +10,8 @@ from fleet.troubles.costs import row_of
 from fleet.troubles.report import Problem, some
 
 T = TypeVar("T")
+#: The different remedies that a terminal shows for one kind of finding.
+_REMEDIES_MAX = 3
 
 
 def kind_of(finding: Problem) -> str:
@@ -35,6 +37,21 @@ def by_remedy(findings: Iterable[Problem]) -> list[list[Problem]]:
         return one.edit, one.edit_file, *(_without_names(one, text) for text in texts)
 
     return _grouped(findings, key)
+
+
+def first_remedies(remedies: Iterable[list[Problem]]) -> tuple[list[list[Problem]], list[Problem]]:
+    """Return the groups of :func:`by_remedy` to print, and the other findings.
+
+    Only one edit is among them: each is long, and a health check differs for every site, since it has its host name.
+    """
+    shown: list[list[Problem]] = []
+    omitted: list[Problem] = []
+    for alike in remedies:
+        if len(shown) == _REMEDIES_MAX or (alike[0].edit and any(other[0].edit for other in shown)):
+            omitted += alike
+        else:
+            shown.append(alike)
+    return shown, omitted
 
 
 def by_wording(findings: Iterable[Problem]) -> list[list[Problem]]:

@@ -1,4 +1,4 @@
-"""In a terminal, ``doctor`` prints findings of one kind once, and hides no remedy."""
+"""In a terminal, ``doctor`` prints findings of one kind once, with the first of their remedies."""
 
 from __future__ import annotations
 
@@ -46,6 +46,22 @@ def test_each_different_remedy_is_printed() -> None:
     assert "Likewise for site1-web.service" in brief
     assert edited.edit in brief
     assert "argosy unit update FILE" in brief
+
+
+def test_a_hundred_sites_with_their_own_remedies_fit_two_screens() -> None:
+    """A proposed health check has the site's host name, and a port to close has its number."""
+    edit = (
+        "services:\n  web:\n    healthcheck:\n      test: wget --header 'Host: www.example{}.test'\n"
+        + "      a: b\n" * 4
+    )
+    checks = [replace(one, edit=edit.format(n), edit_file="compose.argosy.yaml") for n, one in enumerate(SITES)]
+    brief = doctor(checks)
+    assert len(brief.splitlines()) < 48
+    assert "www.example0.test" in brief
+    assert "The remedies differ for site1-web.service, " in brief
+    ports = [replace(one, fix=f"argosy app deploy --close-port db={5000 + n}") for n, one in enumerate(SITES)]
+    assert len(doctor(ports).splitlines()) < 48
+    assert doctor(checks, "--verbose").count("Host: www.example") == 100
 
 
 def test_remedies_are_alike_only_if_they_differ_in_nothing_but_their_own_names() -> None:
