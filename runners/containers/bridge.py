@@ -27,6 +27,7 @@ from fleet.records import R
 from kernel.atomic_file import write_atomically
 
 from ..network.firewall import transactions
+from ..network.links import mark_ports, marked_address
 from ..network.programs import run_program
 from ..network.sealed_namespace import SealedNamespace
 from .engine_calls import EngineCalls
@@ -55,7 +56,13 @@ class MachineBridge(Bridge):
         self._spawn(self._in_turn(self._saving, write, done))
 
     def restore_ports(self, done: Done) -> None:
-        self._spawn(self._in_turn(self._starting, lambda: self._load(self._ports), done))
+        self._spawn(self._in_turn(self._starting, self._restore, done))
+
+    def _restore(self) -> None:
+        """Load the table, also with the marked ports that version 0.10.0 has dropped from the file."""
+        marked = {port: address for port, address in _read_ports().items() if address}
+        self._ports = msgspec.structs.replace(self._ports, bound=self._ports.bound | marked)
+        self._load(self._ports)
 
     def allow_peers(self, peers: Mapping[str, frozenset[str]]) -> None:
         self._peers = peers
@@ -103,18 +110,15 @@ class MachineBridge(Bridge):
         """Give the ports that have appeared to the container that was being started, and expect the next one."""
 
         def work() -> None:
-            listed = json.loads(run_program(("ip", "-json", "link", "show", "type", "veth")))
-            ports = [
-                link["ifname"] for link in listed if link.get("master") in BRIDGES and _PORT.fullmatch(link["ifname"])
-            ]
-            bound = self._ports.settled(ports).bound
-            new = [port for port, address in bound.items() if address and port not in self._ports.bound]
+            ports = _read_ports()
+            marked = {port: address for port, address in ports.items() if address}
+            bound = self._ports.settled(ports).bound | marked
+            new = [port for port, address in bound.items() if address and port not in marked]
             self._ports = BridgePorts(container_range, bound, starting)
             write_atomically(self._ports_file, self._ports.dump())
             self._load(self._ports)
-            for port in new:  # a container reaches itself through the address of its service
-                with suppress(NetworkError):  # it has ended already
-                    run_program(("ip", "link", "set", port, "type", "bridge_slave", "hairpin", "on"))
+            with suppress(NetworkError):  # A container has ended already.
+                mark_ports({port: bound[port] for port in new})
 
         job = self._calls.stream(work)
         try:
@@ -129,6 +133,16 @@ class MachineBridge(Bridge):
     def _load(ports: BridgePorts) -> None:
         if ports.container_range:
             transactions.run(isolation.port_rules(ports))
+
+
+def _read_ports() -> dict[str, str]:
+    """Return the ports of containers, each with the address in its mark.  A marked one may have lost its bridge."""
+    listed = json.loads(run_program(("ip", "-json", "link", "show", "type", "veth")))
+    return {
+        link["ifname"]: marked_address(link)
+        for link in listed
+        if _PORT.fullmatch(link["ifname"]) and (link.get("master") in BRIDGES or marked_address(link))
+    }
 
 
 def _read(path: Path, kind: type[R]) -> R:

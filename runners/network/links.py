@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from fleet.network.plan import VXLAN_INTERFACE, WIREGUARD_PREFIX
 from fleet.network.port import NetworkError
-from fleet.network.ranges import SUBNET_PREFIX, Route, hardware_address
+from fleet.network.ranges import SUBNET_PREFIX, Route, bridge_address, hardware_address
 from fleet.network.records import BRIDGE, BRIDGES
 
 from .programs import run_program
@@ -18,6 +19,8 @@ from .programs import run_program
 PROTOCOL = "77"
 #: The metric of a route that applies only while no other does.
 LAST_RESORT = 4096
+#: What the alias of a container's port begins with.
+_PORT_MARK = "argosy:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +35,8 @@ class Link:
     addresses: tuple[str, ...]  # with their prefix lengths
     port: int  # of VXLAN
     local: str  # the source address of VXLAN
+    master: str = ""  # the bridge of which it is a port
+    container_address: str = ""  # see mark_ports
 
 
 class OwnRoute(NamedTuple):
@@ -76,6 +81,8 @@ def read_links() -> dict[str, Link]:
             ),
             port=vxlan.get("port", 0),
             local=vxlan.get("local") or vxlan.get("local6", ""),
+            master=row.get("master", ""),
+            container_address=marked_address(row),
         )
     return links
 
@@ -139,3 +146,36 @@ def set_bridge(present: Link | None, address: str, mtu: int, name: str = BRIDGE)
     if present is None or not present.is_up or present.hardware_address != mac:
         commands.append(f"link set {name} address {mac} up")
     return run_batch(commands)
+
+
+def mark_ports(addresses: Mapping[str, str]) -> None:
+    """Note each container's address in the alias of its port, and let it reach itself through its service's address."""
+    run_batch(
+        [*(f"link set {port} alias {_PORT_MARK}{own}" for port, own in addresses.items()), *map(_hairpin, addresses)]
+    )
+
+
+def marked_address(row: Mapping[str, Any]) -> str:
+    """Return the address that :func:`mark_ports` has noted in a row of ``ip -json link``, or an empty string."""
+    alias: str = row.get("ifalias", "")
+    return alias.removeprefix(_PORT_MARK) if alias.startswith(_PORT_MARK) else ""
+
+
+def reconnect_ports(links: Iterable[Link], bridges: Mapping[str, str]) -> bool:
+    """Return marked ports to their bridges, which the engine does not do after one was deleted.
+
+    ``bridges`` has the subnet of each.  Return whether anything had to change.
+    """
+    by_address = {bridge_address(subnet): name for name, subnet in bridges.items()}
+    commands = []
+    for link in links:
+        if link.container_address and not link.master:
+            if bridge := by_address.get(bridge_address(link.container_address)):
+                commands += [f"link set {link.name} master {bridge}", _hairpin(link.name)]
+    with suppress(NetworkError):  # A container has ended meanwhile.
+        run_batch(commands)
+    return bool(commands)
+
+
+def _hairpin(port: str) -> str:
+    return f"link set {port} type bridge_slave hairpin on"

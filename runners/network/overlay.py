@@ -42,6 +42,7 @@ from .links import (
     link_with,
     read_links,
     read_routes,
+    reconnect_ports,
     run_batch,
     set_bridge,
     set_routes,
@@ -318,7 +319,7 @@ def _set_bridges(plan: Plan, links: dict[str, Link], mtu: int) -> bool:
     has_changed = run_batch(f"link delete {name}" for name in BRIDGES if name in links and name not in wanted)
     for name, subnet in wanted.items():
         has_changed |= set_bridge(links.get(name), bridge_address(subnet), mtu, name)
-    return has_changed
+    return reconnect_ports(links.values(), wanted) or has_changed
 
 
 def _set_routes(plan: Plan, present: set[OwnRoute], link: str, mtu: int) -> bool:

@@ -101,30 +101,30 @@ def test_only_its_own_application_reaches_a_container_of_a_further_subnet(
         assert "restored what something else had changed" not in (tmp_path / "h2.log").read_text()
 
 
+def change_version(site: Site, number: int, source: Path | None) -> None:
+    """Restart a host with the previous release in ``source``, or with this version."""
+    site.kill(number)
+    with pytest.MonkeyPatch.context() as patch:
+        if source:
+            patch.setenv("PYTHONPATH", str(source))
+        site.start(number)
+
+    def is_back() -> bool:
+        row = site.json("machine", "list")[number - 1]
+        return row["state"] == "ready" and row["version"] == version_of(source or ROOT)
+
+    wait_until(f"h{number} has changed its version", is_back)
+
+
 def test_the_previous_release_delays_further_subnets_and_works_after_a_downgrade(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    previous = install_previous(tmp_path / "previous")
-
-    def restart(number: int, is_previous: bool) -> None:
-        site.kill(number)
-        with monkeypatch.context() as patch:
-            if is_previous:
-                patch.setenv("PYTHONPATH", str(previous))
-            site.start(number)
-
-        def is_back() -> bool:
-            row = site.json("machine", "list")[number - 1]
-            return row["state"] == "ready" and (row["version"] == version_of(previous)) == is_previous
-
-        wait_until(f"h{number} has changed its version", is_back)
-
     with full_site(tmp_path, monkeypatch, ENGINE) as site:
         before = {unit: site.container(unit)[1] for unit in FIRST}
         site.ok("unit", "start", "shop-far")
         assert get(site, "shop-remote", "far").startswith("shop-far")
 
-        restart(2, is_previous=True)
+        change_version(site, 2, install_previous(tmp_path / "previous"))
         wait_until("the further bridge is gone", lambda: "argosy-wg-br" not in site[2].ok("ip", "-brief", "link"))
         site.ok("unit", "restart", "shop-far")
         assert get(site, "shop-remote", "far").startswith("shop-far")
@@ -135,7 +135,29 @@ def test_the_previous_release_delays_further_subnets_and_works_after_a_downgrade
         site.ok("unit", "start", "--no-block", "late")
         wait_until("the refusal", lambda: "addresses_max" in site.argosy("unit", "status", "late").stdout)
         assert further_subnets(site) == [0, 1]
-        restart(2, is_previous=False)
+        change_version(site, 2, None)
         assert get(site, "shop-near", site.address_of("late")).startswith("late")
         assert further_subnets(site) == [1, 1]
         assert before == {unit: site.container(unit)[1] for unit in FIRST}
+
+
+def test_running_containers_return_to_a_bridge_that_was_deleted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The previous release deletes the further bridges, and forgets their ports when it starts a container."""
+    with full_site(tmp_path, monkeypatch, ENGINE) as site:
+        site.ok("unit", "start", "shop-far")
+        before = site.container("shop-far")
+        change_version(site, 2, install_previous(tmp_path / "previous"))
+        wait_until("the further bridge is gone", lambda: "argosy-wg-br" not in site[2].ok("ip", "-brief", "link"))
+        site.ok("unit", "restart", "blog-near")
+
+        change_version(site, 2, None)
+        assert get(site, "shop-remote", "far").startswith("shop-far")
+        assert get(site, "shop-far", "far.internal").startswith("shop-far")
+        far = site.address_of("shop-far")
+        wait_until("its port is bound", lambda: far in site[2].ok("nft", "list set bridge argosy-ports senders"))
+
+        site[2].ok("ip", "link", "delete", "argosy0")
+        assert get(site, "shop-far", "near").startswith("shop-near")
+        assert site.container("shop-far") == before
