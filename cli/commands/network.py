@@ -9,7 +9,8 @@ import click
 
 from actors.operator.verbs import network as network_verbs
 from fleet.network.check import Result, Step
-from fleet.network.records import UDP_PORT, Mode
+from fleet.network.ranges import restarts_after
+from fleet.network.records import UDP_PORT, Mode, NetworkConfig
 
 from ..output.show import Answer, Columns, Table, cell
 from ..session import FAILED, ClientSession
@@ -36,14 +37,20 @@ def network() -> None:
     """Manage the private network between containers."""
 
 
-def _status(rows: list[dict[str, Any]], status: int = 0) -> Answer:
+def _status(rows: list[dict[str, Any]], status: int = 0, warning: str = "") -> Answer:
     if not rows:
         return Answer(rows, "The cluster has no private network; 'argosy network enable' adds it.")
     first = rows[0]
     port = "" if first["mode"] == Mode.ROUTES else f" on UDP port {first['port']}"
     summary = f"{first['mode']}{port}; containers {first['container_range']}, services {first['service_range']}"
     hint = "'argosy network check' tests the paths between the machines"
-    return Answer(rows, summary, Table(rows, STATUS_COLUMNS), hint=hint, status=status)
+    return Answer(
+        rows, summary, Table(rows, STATUS_COLUMNS), warnings=filter(None, [warning]), hint=hint, status=status
+    )
+
+
+def _ranges(rows: list[dict[str, Any]]) -> NetworkConfig:
+    return NetworkConfig(Mode(rows[0]["mode"]), rows[0]["container_range"], rows[0]["service_range"])
 
 
 @network.command("enable")
@@ -90,8 +97,10 @@ def network_enable(
         within=session.timeout,
         no_block=no_block,
     )
+    before = session.call(network_verbs.STATUS()) if container_range or service_range else []
     rows = session.call(command, session.timeout + 5)
-    return _status(rows, FAILED if not no_block and any(row["state"] == "failed" for row in rows) else 0)
+    warning = restarts_after(_ranges(before), _ranges(rows)) if before else ""
+    return _status(rows, FAILED if not no_block and any(row["state"] == "failed" for row in rows) else 0, warning)
 
 
 @network.command("status")

@@ -111,6 +111,19 @@ def check_widening(before: NetworkConfig, after: NetworkConfig) -> None:
     )
 
 
+def restarts_after(before: NetworkConfig, after: NetworkConfig) -> str:
+    """Return what the operator must restart after this change of the ranges, or an empty string."""
+    old, new = ([IPv4Network(one.container_range), IPv4Network(one.service_range)] for one in (before, after))
+    if not old[0].subnet_of(new[0]):
+        return "restart the units afterwards: their resolver's address changes"
+    if old != new and old[1].subnet_of(new[1]):
+        return (
+            "restart sealed containers and VPN clients afterwards: they know only the previous range, and the next "
+            "machine or subnet can lie outside it"
+        )
+    return ""
+
+
 def _parse(option: str, text: str, prefix_max: int) -> IPv4Network:
     try:
         network = IPv4Network(text, strict=False)

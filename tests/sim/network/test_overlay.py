@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,6 +21,7 @@ from kernel.sim import Faults, World
 from runners.sim.network import SimNetwork, SimOverlay, simulated_peer
 
 from ..fleet import Fleet
+from ..shell import in_front_of
 
 
 class Networked(Fleet):
@@ -154,6 +156,18 @@ def test_services_in_the_way_of_a_wider_range_move_as_the_error_says(
     fleet["a1"].containers = 0
     rows = fleet.do("network.enable", container_range=wider, service_range=free)
     assert [(row["subnet"], row["state"]) for row in rows] == [(subnet, "ready") for subnet in before]
+
+
+def test_the_commands_that_change_a_range_say_what_must_be_restarted(fleet: Networked, tmp_path: Path) -> None:
+    fleet.ready()
+    settings = tmp_path / "settings.yaml"
+    with in_front_of(fleet) as shell:
+        assert "restart" not in shell.run("network", "enable", "--container-range", "10.128.0.0/12").output
+        assert "restart" not in shell.run("network", "enable", "--container-range", "10.128.0.0/12").output
+        assert "VPN clients" in shell.run("network", "enable", "--container-range", "10.128.0.0/11").output
+        for containers, words in (("10.128.0.0/10", "VPN clients"), ("10.32.0.0/11", "resolver")):
+            settings.write_text(f"network: {{container-range: {containers}}}")
+            assert words in shell.run("cluster", "apply", "--dry-run", str(settings)).output
 
 
 def test_a_founder_enables_it_and_a_machine_with_a_collision_reports_that(fleet: Networked) -> None:

@@ -9,6 +9,7 @@ from brain import locks, retention
 from fleet.cluster._name import check_name
 from fleet.cluster.voters import VOTERS_ACCEPTED
 from fleet.monitoring.listener import MetricsConfig
+from fleet.network.ranges import restarts_after
 from fleet.network.records import NetworkConfig
 from fleet.notify.heartbeat import HEARTBEAT_SECRET, check_url
 from fleet.notify.records import SECRETS_PREFIX, TARGETS_MAX
@@ -106,14 +107,11 @@ async def plan_network(planner: Planner, current: model.NetworkSettings | None, 
         return
     args = convert(mentioned(wanted), network_verbs.EnableArguments)
     before = convert(mentioned(current), NetworkConfig) if current is not None else None
-    await network.checked_config(planner.call, args, before)
-    if current is None:
+    config = await network.checked_config(planner.call, args, before)
+    if before is None:
         planner.step(["enable the private network", *changes.values()], network_verbs.ENABLE.of(args))
     else:
-        warning = (
-            "restart the units afterwards: their resolver's address changes" if "container_range" in changes else ""
-        )
-        planner.step(changes.values(), network_verbs.ENABLE.of(args), warning=warning)
+        planner.step(changes.values(), network_verbs.ENABLE.of(args), warning=restarts_after(before, config))
 
 
 async def plan_metrics(
