@@ -8,6 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from actors.replica.messages import Propose
+from brain import commands
+from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
+from fleet.records import key_of
 from kernel.sim import Faults, World
 
 from ..shell import in_front_of
@@ -132,6 +136,22 @@ def test_it_waits_for_the_lock_can_be_canceled_and_checks_again_before_the_reboo
     assert "cannot read PreferSite=" in site.roll_back("m1 --force", 1)
     site.do("unit.destroy", "near")
     site.roll_back("m1")
+    site.await_version("1.0")
+
+
+def test_it_names_the_containers_that_the_previous_system_would_not_reach(updated) -> None:
+    site = updated(argosy="0.10.0")
+    records = {
+        key_of(SUBNETS, "m1"): SubnetRecord("10.128.0.0/24", further=("10.159.255.0/24",)),
+        key_of(MEMBERS, "shop", "m1", "near.service"): MemberRecord("10.128.0.2"),
+        key_of(MEMBERS, "shop", "m1", "far.service"): MemberRecord("10.159.255.2"),
+    }
+    for key, record in records.items():
+        site.fleet.leader().host.raft.ask(Propose(commands.put(key, record.dump()), 5.0), block=False)
+    site.world.run(1)
+    refusal = site.roll_back("m1", 1)
+    assert "further subnets" in refusal and "far.service" in refusal and "near.service" not in refusal
+    site.roll_back("m1 --force")
     site.await_version("1.0")
 
 

@@ -16,27 +16,15 @@ from fleet.network.port import Overlay
 from fleet.network.ranges import (
     STOP_CONTAINERS,
     address_collision,
-    bridge_address,
     check_config,
     check_widening,
     default_configs,
     subnets_of,
 )
-from fleet.network.records import (
-    CONFIG,
-    MEMBERS,
-    PEERS,
-    SUBNETS,
-    MemberRecord,
-    NetworkConfig,
-    PeerRecord,
-    SubnetRecord,
-    names_in_member_key,
-)
+from fleet.network.records import CONFIG, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
 from fleet.network.subnets import load_peer
 from fleet.reach.tunnels import GROUP_MAX
-from fleet.records import ENDPOINTS, EndpointRecord, MachineRecord, key_of
-from fleet.records._sides import unit_of
+from fleet.records import MachineRecord, key_of
 from fleet.troubles.broken_paths import broken_tunnels
 from fleet.version import ADDS_SUBNETS, HAS_NETWORK, is_older
 from kernel.errors import BadRequest, Failed
@@ -45,7 +33,7 @@ from kernel.problems import PROBLEM_CHARS_MAX
 
 from ....network.overlay import PROBLEM
 from ....replica.messages import TIMED_OUT, ReplicaError
-from ..._state._pages import pages
+from ..._state._further_subnets import units_in_further_subnets
 from ..._state.volumes import own_storage
 from ...arguments import Arguments
 from ...call import Call
@@ -64,6 +52,7 @@ POLL_S_PER_MACHINE = 0.0005
 #: Seconds for which a machine's problem may still be that of the previous configuration.
 SETTLE_S = 10.0
 LEFT_ALONE = "its host is not root, has a loopback address for --transport, or has private-network = false"
+MISSES_FURTHER = f"it reaches no container in a further subnet; upgrade it to Argosy {ADDS_SUBNETS}"
 _IN_USE = f"containers use the present ranges; only widen the ranges, or first {STOP_CONTAINERS}"
 
 
@@ -86,7 +75,7 @@ async def status(call: Call, _: Arguments) -> list[NetworkRow]:
         machines = call.fleet.machines()
         for row in rows:
             if row.state == "ready" and is_older(machines[row.id].argosy, ADDS_SUBNETS):
-                row.detail = f"it reaches no container in a further subnet; upgrade it to Argosy {ADDS_SUBNETS}"
+                row.detail = MISSES_FURTHER
     return sorted(rows, key=lambda row: row.machine)
 
 
@@ -137,20 +126,7 @@ def _row(
 
 async def further_units(call: Call, _: Arguments) -> list[str]:
     """Return the units whose containers are in further subnets, which hosts before 0.11.0 do not reach."""
-    bridges = set[str]()
-    async for page in pages(call, SUBNETS):
-        bridges.update(bridge_address(subnet) for _, item in page for subnet in SubnetRecord.load(item.value).further)
-    if not bridges:
-        return []
-    units = set[str]()
-    async for page in pages(call, MEMBERS):
-        for key, item in page:
-            if bridge_address(MemberRecord.load(item.value).address) in bridges:
-                units.add(unit_of(names_in_member_key(key).unit))
-    async for page in pages(call, ENDPOINTS):
-        records = (EndpointRecord.load(item.value) for _, item in page)
-        units.update(unit_of(one.unit) for one in records if bridge_address(one.container_address) in bridges)
-    return sorted(units)
+    return await units_in_further_subnets(call)
 
 
 async def enable(call: Call, args: EnableArguments) -> list[NetworkRow]:
