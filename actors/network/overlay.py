@@ -268,7 +268,7 @@ class NetworkManager(StoreClient):
         peer = replace(peer, subnets_wanted=self._subnets_wanted)
         if not applied.problem:
             self._announce(replace(peer, applied=config, driver=applied.driver, mtu=applied.mtu))
-        elif not is_accepted:
+        elif not is_accepted or peer.subnets_wanted > len(plan.subnets):
             self._announce(peer)
         return problem or applied.problem
 

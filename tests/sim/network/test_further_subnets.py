@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 
 import msgspec
 import pytest
 
+from actors.machine import Identity
 from actors.replica.messages import Propose
 from brain import commands
 from cli.provision import upgrade
@@ -92,6 +94,40 @@ def test_a_downgrade_names_the_containers_in_them(site: Connected) -> None:
     (risk,) = (risk for risk in upgrade.Upgrade(session, print).risks([member]) if "further subnets" in risk)
     assert len(affected) == 2
     assert risk.endswith(f"restart these: {', '.join(affected)}")
+
+
+@pytest.mark.usefixtures("small_subnets")
+def test_the_check_fails_on_an_older_host_while_containers_are_in_them(
+    site: Connected, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def failures() -> list[tuple[str, str]]:
+        return [(row["machine"], row["detail"]) for row in site.fleet.do("network.check") if row["result"] == "failed"]
+
+    site.deploy("shop", 3)
+    assert failures() == []
+    record = Identity.record
+
+    def with_older_voter(identity: Identity, *given: Any) -> MachineRecord:
+        return msgspec.structs.replace(record(identity, *given), argosy="0.10.0" if identity.id == "m1" else VERSION)
+
+    monkeypatch.setattr(Identity, "record", with_older_voter)
+    site.machine("m1").crash()
+    site.machine("m1").start()
+    site.world.run(10)
+    assert failures() == [("m1", "it reaches no container in a further subnet; upgrade it to Argosy 0.11.0")]
+    site.fleet.do("app.stop", name="shop")
+    site.require("the check passes", lambda: not failures())
+
+
+@pytest.mark.usefixtures("small_subnets")
+def test_a_machine_with_a_lesser_problem_gets_one(site: Connected, monkeypatch: pytest.MonkeyPatch) -> None:
+    overlay = site.fleet.networks["a1"].overlay
+    apply = overlay.apply
+    monkeypatch.setattr(
+        overlay, "apply", lambda plan: msgspec.structs.replace(apply(plan), problem="a route overlaps the range")
+    )
+    site.fleet.do("app.deploy", **site.arguments("shop", 2))
+    site.require("all run", lambda: len(site.running()) == 4)
 
 
 @pytest.mark.usefixtures("small_subnets")
