@@ -14,6 +14,7 @@ from actors.operator.verb import Query
 from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
+from fleet.network.subnets import cutting_off
 from fleet.records import Desired
 from fleet.unitfile import parser
 from fleet.unitfile.container._store_access import wants_listener
@@ -85,10 +86,7 @@ class Downgrade:
     def _cut_off(self) -> Iterator[str]:
         is_due = self._loses(ADDS_SUBNETS) and self._voters_have(ADDS_SUBNETS)
         if units := self._fetch(network_verbs.FURTHER_UNITS.query()) if is_due else []:
-            yield (
-                f"the downgrade cuts off the containers in further subnets, {len(units)} in all; leave at most 126 "
-                f"Compose containers on each machine, and afterwards restart these: {', '.join(units)}"
-            )
+            yield f"the downgrade {cutting_off(units)}"
 
     def _half_restored(self) -> Iterator[str]:
         rows = self._fetch(volume_verbs.LIST.query()) if self._loses(EMPTIES_VOLUMES) else []
