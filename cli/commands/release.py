@@ -295,7 +295,7 @@ def rollout(
 @click.argument("machines", nargs=-1, shell_complete=complete.machines)
 @click.option("--all", "is_all", is_flag=True, help="Choose the machines that run the channel's last rollout.")
 @channel_option
-@click.option("--force", is_flag=True, help="Accept an older Docker, hidden files, and containers that are cut off.")
+@click.option("--force", is_flag=True, help="Accept an older Docker, hidden files, and the harms of a downgrade.")
 @click.option("--cancel", is_flag=True, help="Withdraw the order from machines that have not rebooted yet.")
 @answers
 @pass_session

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cache, partial
-from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
@@ -110,9 +109,11 @@ def cluster_upgrade(
             remotes = [stack.enter_context(Remote(to)) for to in chosen.destinations]
             members = upgrade.plan(_inspect(upgrade, remotes, packages, parallel))
             upgrade.check_slots(members, parallel)
-            risks = chain(upgrade.risks(members, is_assembled=package is None), _left_behind(chosen.skipped, members))
-            if not force and (reasons := "; ".join(risks)):
-                die(f"{reasons}; --force accepts that", FAILED)
+            risks = [*upgrade.risks(members, is_assembled=package is None), *_left_behind(chosen.skipped, members)]
+            if risks and not force:
+                die("\n  ".join(["no machine was upgraded; --force accepts these risks:", *risks]), FAILED)
+            for risk in risks:
+                _report(f"warning: {risk}")
             if members:
                 saved = _save(session, snapshot)
             names = upgrade.run_all(members, parallel)

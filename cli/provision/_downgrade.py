@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from functools import cached_property
 from typing import Protocol, TypeVar
 
@@ -11,24 +10,28 @@ from msgspec import Struct
 
 from actors.operator.first_versions import MACHINE_VERSIONS, why_off
 from actors.operator.verb import Query
+from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
 from fleet.network.subnets import cutting_off
 from fleet.records import Desired
-from fleet.unitfile import parser
-from fleet.unitfile.container._store_access import wants_listener
-from fleet.updates._newer_settings import LISTED_MAX, listed, newer_settings_of, service_of
+from fleet.updates._downgrade_harms import (
+    MEMBERS_INSIDE_SINCE,
+    ending_restores,
+    has_store_inside,
+    hiding_members,
+    promoting_standby,
+)
+from fleet.updates._newer_settings import LISTED_MAX, listed, newer_settings_of, service_in, service_of
 from fleet.updates.rollbacks import about_unreadable
-from fleet.version import ADDS_SUBNETS, EMPTIES_VOLUMES, LISTS_NEWER_SETTINGS, Feature, Scope, is_older
+from fleet.version import ADDS_SUBNETS, EMPTIES_VOLUMES, KEEPS_STANDBY, LISTS_NEWER_SETTINGS, Feature, Scope, is_older
 
 from .ssh_install import AddError
 
 #: The first version that offers the store inside containers. Earlier ones take such a container for a sealed one that
 #: has lost its seal, and kill it. They do read ``Keys=``, so no table of keys declares this.
 _STORE_INSIDE_SINCE = "0.10.0"
-#: The first version that answers a container's requests for the store's members and status.
-_MEMBERS_INSIDE_SINCE = "0.11.0"
 _Answer = TypeVar("_Answer")
 
 
@@ -54,13 +57,16 @@ class Downgrade:
         self._fetch = fetch
         self._present = present
         self._wanted = wanted
+        #: The services and units that :meth:`harms` has named.
+        self.harmed = set[str]()
 
     def harms(self) -> Iterator[str]:
         """Yield a warning for each kind of harm, with the services and the remedy.
 
         A failed check is a warning too, because the downgrade may be the repair of a version that does not answer.
         """
-        for check in (self._unreadable, self._killed, self._cut_off, self._half_restored, self._without_members):
+        of_services = (self._unreadable, self._killed, self._cut_off, self._half_restored, self._without_members)
+        for check in (*of_services, self._second_vote):
             try:
                 yield from check()
             except AddError as error:
@@ -74,10 +80,12 @@ class Downgrade:
             found = (newer_settings_of(file.unit, text, self._wanted) for file, text in self._files)
             settings = sorted({setting for of_file in found for setting in of_file})
         if settings:
+            self.harmed.update(map(service_in, settings))
             yield f"the downgrade stops services, because {self._wanted} {about_unreadable(settings, LISTED_MAX)}"
 
     def _killed(self) -> Iterator[str]:
         if self._loses(_STORE_INSIDE_SINCE) and (services := self._with_store_inside()):
+            self.harmed.update(services)
             yield (
                 f"{self._wanted} kills containers that have the store on their loopback, and only a restart policy "
                 f"brings them back; first deploy these without x-argosy.keys or Keys=: {listed(services)}"
@@ -86,32 +94,30 @@ class Downgrade:
     def _cut_off(self) -> Iterator[str]:
         is_due = self._loses(ADDS_SUBNETS) and self._voters_have(ADDS_SUBNETS)
         if units := self._fetch(network_verbs.FURTHER_UNITS.query()) if is_due else []:
+            self.harmed.update(units)
             yield f"the downgrade {cutting_off(units)}"
 
     def _half_restored(self) -> Iterator[str]:
         rows = self._fetch(volume_verbs.LIST.query()) if self._loses(EMPTIES_VOLUMES) else []
         if volumes := sorted({row.volume for row in rows if row.state == "restoring"}):
-            yield (
-                f"{self._wanted} cannot continue a restore with --in-place, which would leave its services without "
-                f"their data; wait until these volumes are restored: {listed(volumes)}"
-            )
+            yield f"{self._wanted} {ending_restores(volumes)}"
 
     def _without_members(self) -> Iterator[str]:
-        is_due = self._loses(_MEMBERS_INSIDE_SINCE) and not self._loses(_STORE_INSIDE_SINCE)
+        is_due = self._loses(MEMBERS_INSIDE_SINCE) and not self._loses(_STORE_INSIDE_SINCE)
         if is_due and (services := self._with_store_inside()):
-            yield (
-                f"{self._wanted} does not tell containers the store's members, so Patroni demotes its primary unless "
-                f"it uses the v2 API with use_proxies; check whether these ask for the members: {listed(services)}"
-            )
+            self.harmed.update(services)
+            yield f"{self._wanted} {hiding_members(services)}"
+
+    def _second_vote(self) -> Iterator[str]:
+        if self._loses(KEEPS_STANDBY):
+            votes = self._fetch(cluster_verbs.VOTERS.query())
+            if harm := promoting_standby(votes.size, votes.voters, votes.standby):
+                yield f"{self._wanted} {harm}"
 
     def _with_store_inside(self) -> list[str]:
         """Return the launched services whose containers have the store on their loopback."""
-        services = set[str]()
-        for file, text in self._files:
-            with suppress(ValueError):  # It is a timer, or only the hosts' version reads it.
-                if file.desired is Desired.LAUNCHED and wants_listener(parser.load(file.unit, text)[0]):
-                    services.add(service_of(file.unit))
-        return sorted(services)
+        launched = ((file.unit, text) for file, text in self._files if file.desired is Desired.LAUNCHED)
+        return sorted({service_of(unit) for unit, text in launched if has_store_inside(unit, text)})
 
     def _loses(self, first_version: str) -> bool:
         return is_older(self._wanted, first_version) and not is_older(self._present, first_version)

@@ -29,7 +29,7 @@ from fleet.records import Fitness
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names as unit_names
 from fleet.unitfile import parser
-from fleet.updates._newer_settings import listed
+from fleet.updates._newer_settings import listed, service_of
 from fleet.updates.fitness import fitness, regression
 from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
 from transport.client import ClientTimeout, UnreachableError
@@ -85,13 +85,14 @@ class Upgrade:
         start_s: int = START_S,
         accepts_problems: bool = False,
     ) -> None:
-        """``accepts_problems``: keep a version that reports problems of a machine which the previous one did not."""
+        """With ``accepts_problems``, a machine keeps a version despite new problems, and the harms of a downgrade."""
         self._session = session
         self._report = report
         self._start_s = start_s
         self._accepts_problems = accepts_problems
         self._rows: dict[str, MachineRow] = {}  # the machines by id, as they were when the upgrade was planned
         self._singles: dict[str, bool] = {}  # by unit; see _is_single
+        self._excused = set[str]()  # the services and units whose harm the operator has accepted
 
     def inspect(self, trial: Trial, package_for: Callable[[str], Path]) -> Member:
         """Check a machine; ``package_for`` gives the package for an architecture."""
@@ -157,7 +158,10 @@ class Upgrade:
             yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
         if downgrades:
             present, wanted = zip(*downgrades, strict=True)
-            yield from Downgrade(self._fetch, max(present, key=sort_key), min(wanted, key=sort_key)).harms()
+            downgrade = Downgrade(self._fetch, max(present, key=sort_key), min(wanted, key=sort_key))
+            yield from downgrade.harms()
+            if self._accepts_problems:
+                self._excused = downgrade.harmed
         if restarting := self._overlaps_lost_by(members).on_other_side:
             yield f"the downgrade restarts these services once, and stops them first: {listed(restarting)}"
         voters = {row.id for row in rows if row.voter}
@@ -251,6 +255,7 @@ class Upgrade:
             with closing(self._session.twin()) as session:
                 own = Upgrade(session, self._report, self._start_s, self._accepts_problems)
                 own._rows = self._rows
+                own._excused = self._excused
                 return own.run(member)
 
         threads = ThreadPoolExecutor(len(wave))
@@ -345,7 +350,8 @@ class Upgrade:
     def _observe(self, machine: str) -> tuple[list[str], bool, dict[str, bool]]:
         """Return what works on a machine.  A completed job is left out, because it may run again at any time."""
         row = self._fetch(machine_verbs.SHOW.query(machine=machine))
-        units = {unit.unit: _runs_well(unit) for unit in self._units_on(row.name) if not unit.completed}
+        judged = (one for one in self._units_on(row.name) if self._excused.isdisjoint((one.unit, service_of(one.unit))))
+        units = {unit.unit: _runs_well(unit) for unit in judged if not unit.completed}
         problems = [] if self._accepts_problems else row.problems or []
         return problems, bool(row.engine), units
 

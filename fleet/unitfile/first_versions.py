@@ -46,6 +46,12 @@ def require(unit: str, text: str, machines: Iterable[MachineRecord]) -> None:
         raise UnitFileError([Problem(unit, 0, newest[1].key, refusal(feature, older))])
 
 
+def newer_route_options(setting: Setting, argosy: str) -> set[str]:
+    """Return the options of a ``Route=`` that this version cannot read, unless it cannot read the route itself."""
+    newer = {name for name, value in _parts(setting) if any(is_older(argosy, one) for one in name.versions(value))}
+    return set(newer) if setting.key == "Route" and newer.isdisjoint(("", "Route")) else set()
+
+
 def _parts(setting: Setting) -> Iterator[tuple[Name, str]]:
     """The declared names that an assignment uses, each with its value."""
     section = setting.section.partition(" ")[0]  # [Volume data.volume]

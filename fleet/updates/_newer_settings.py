@@ -21,9 +21,21 @@ def service_of(unit: str) -> str:
 
 
 def newer_settings_of(unit: str, text: str, argosy: str) -> list[str]:
-    """Return the keys of a unit's file that this version of Argosy cannot read, as ``KEY= in SERVICE``."""
-    keys = {setting.key for version, setting in first_versions.needs_of_file(unit, text) if is_older(argosy, version)}
-    return [f"{key}= in {service_of(unit)}" for key in sorted(keys)]
+    """Return the settings of a unit's file that this version of Argosy cannot read, as ``SETTING in SERVICE``.
+
+    A route's option is named instead of ``Route=``, because removing the whole route would take the site down.
+    """
+    found = set[str]()
+    for version, setting in first_versions.needs_of_file(unit, text):
+        if is_older(argosy, version):
+            options = first_versions.newer_route_options(setting, argosy)
+            found.update([f"the route option {option}" for option in options] or [f"{setting.key}="])
+    return [f"{setting} in {service_of(unit)}" for setting in sorted(found)]
+
+
+def service_in(setting: str) -> str:
+    """Return the service that an item of :func:`newer_settings_of` names."""
+    return setting.rpartition(" in ")[2]
 
 
 def listed(items: Sequence[str], limit: int = LISTED_MAX) -> str:

@@ -89,6 +89,28 @@ def test_a_check_that_fails_is_a_risk_and_no_obstacle(shell: Shell, monkeypatch:
     assert "could not be listed" in harm and "listed_max" in harm
 
 
+def test_a_route_option_is_named_and_not_its_whole_route(shell: Shell) -> None:
+    route = "Route=web.example.com,hsts,hold=2min,finish=1min"
+    submit(shell, {"web.service": f"{SERVICE}\n[X-Argosy]\nPort=http\n{route}\n"})
+    (harm,) = harms(VERSION, "0.10.0")
+    assert "cannot read the route option finish in web.service, the route option hold in web.service; deploy" in harm
+
+
+def test_a_standby_is_named_until_the_voters_are_limited_to_one() -> None:
+    def about_votes() -> list[str]:
+        return [harm for harm in harms(VERSION, "0.10.0") if "argosy cluster voters 1" in harm]
+
+    with open_shell(2) as shell:
+        shell.world.run(2)
+        assert not about_votes()
+        shell.ok("cluster", "voters", "--demote", "m2")
+        until(shell, lambda: shell.ask("cluster.voters", {})["standby"] == ["m2"])
+        (harm,) = about_votes()
+        assert harm.startswith("0.10.0 gives the standby m2 a vote")
+        shell.ok("cluster", "voters", "1")
+        assert not about_votes()
+
+
 def test_a_restore_is_named_until_it_has_finished() -> None:
     with open_site() as shell:
         case = Case(shell)

@@ -106,6 +106,30 @@ def test_a_downgrade_names_the_units_that_the_earlier_version_cannot_read(machin
     assert any(named in risk for risk in steps.risks(members))
 
 
+@pytest.mark.parametrize("failing", ["named", "harmless"])
+def test_a_forced_downgrade_lists_its_harms_and_rolls_back_only_for_others(
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, failing: str
+) -> None:
+    shell = machines.shell
+    for name, more in {"named": "[X-Argosy]\nKeys=jobs/ read\n", "harmless": ""}.items():
+        content = f"{SERVICE}\n[X-Fleet]\nMachineID=a1\n{more}"
+        shell.ask("unit.submit", {"files": [{"name": f"{name}.service", "content": content}]})
+        shell.ask("unit.start", {"units": [name], "no_block": True})
+    shell.world.run(3)
+    machines.change("a1", version="0.11.0")
+    machines.on_trial = lambda _: shell.fleet.machines[-1].place.shims[f"{failing}.service"].end(0, status=1)
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.10.0", "amd64", "b"))
+    monkeypatch.setattr(command, "Remote", nullcontext)
+    monkeypatch.setattr(command, "_reach", lambda destination: machines.trials[destination])
+    monkeypatch.setattr(command, "_save", lambda *_: "saved")
+    words = ("cluster", "upgrade", "a1", "--package", __file__)
+
+    assert "\n  the downgrade stops services" in shell.run(*words).output
+    output = shell.run(*words, "--force").output
+    assert "warning: the downgrade stops services" in output
+    assert machines.kept == (["a1"] if failing == "named" else []), output
+
+
 def test_a_new_problem_rolls_a_machine_back_and_an_old_one_does_not(machines: Machines) -> None:
     problems = {machine.name: machine.host.system.problems for machine in machines.shell.fleet.machines}
     problems["m2"].report("names", "names down: before")

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from actors.operator._state import _downgrade_harms
 from actors.replica.messages import Propose
 from brain import commands
 from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
@@ -153,6 +155,30 @@ def test_it_names_the_containers_that_the_previous_system_would_not_reach(update
     assert "further subnets" in refusal and "far.service" in refusal and "near.service" not in refusal
     site.roll_back("m1 --force")
     site.await_version("1.0")
+
+
+def test_it_names_the_containers_that_would_lose_the_members_and_a_standby_that_would_vote(updated) -> None:
+    site = updated(argosy="0.10.0", size=2)
+    site.run_containers(db=f"{WEB}[X-Argosy]\nKeys=/service/ write\n", web=WEB)
+    site.ask("cluster.voters", demote="m2")
+    site.wait(lambda: site.ask("cluster.voters")["standby"] == ["m2"])
+    refusal = site.roll_back("m1", 1)
+    assert "Patroni" in refusal and "db.service" in refusal and "web.service" not in refusal
+    assert "gives the standby m2 a vote" in refusal
+    site.ask("cluster.voters", size=1)
+    assert "standby" not in site.roll_back("m1", 1)
+    site.roll_back("m1 --force")
+
+
+def test_it_names_an_unfinished_restore_in_place(updated, monkeypatch) -> None:
+    site = updated(argosy="0.10.0")
+    kinds = {"emptied": (True, False), "restored": (True, True), "beside": (False, False)}
+    operations = [
+        Mock(volumes=(volume,), empties=empties, phase=Mock(is_over=is_over))
+        for volume, (empties, is_over) in kinds.items()
+    ]
+    monkeypatch.setattr(_downgrade_harms, "inventory", Mock(volume_operations=lambda _: operations))
+    assert "these volumes are restored: emptied;" in site.roll_back("m1", 1)
 
 
 def test_it_is_given_up_if_the_services_do_not_work_elsewhere(updated, monkeypatch) -> None:

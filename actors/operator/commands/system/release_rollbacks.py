@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
-from fleet.network.subnets import cutting_off
 from fleet.records import UPDATES, UpdateStatus
-from fleet.version import ADDS_SUBNETS, NAMED_MAX, ROLLS_BACK_SYSTEMS, is_older
+from fleet.version import NAMED_MAX, ROLLS_BACK_SYSTEMS, sort_key
 from kernel.boot_record import Rollback
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....update.mirror import updates_of
 from ....update.previous_system import examine_previous, unreadable_records
-from ..._state._further_subnets import units_in_further_subnets
+from ..._state._downgrade_harms import harms_of
 from ...call import Call
 from ...verbs.release import (
     ORDER_ROLLBACK_HERE,
@@ -81,7 +80,7 @@ async def _check(call: Call, machines: list[str], is_forced: bool) -> dict[str, 
     answers = await call.on_all([(machine, PREVIOUS_SYSTEM_HERE(force=is_forced)) for machine in alive], _ANSWER_S)
     versions = {}
     unreadable: dict[str, list[str]] = {}
-    without_further = []
+    returning: dict[str, str] = {}  # For each version of Argosy, the first machine that returns to it.
     for machine, answer in zip(alive, answers, strict=True):
         if isinstance(answer, Exception):
             problems.append((machine, f"it could not be examined: {answer}"))
@@ -91,11 +90,12 @@ async def _check(call: Call, machines: list[str], is_forced: bool) -> dict[str, 
             unreadable[previous.argosy] = await unreadable_records(call.actor, previous.argosy)
         problems += [(machine, reason) for reason in (*previous.objections, *unreadable[previous.argosy])]
         versions[machine] = previous.version
-        if previous.argosy and is_older(previous.argosy, ADDS_SUBNETS):
-            without_further.append(machine)
-    if without_further and not is_forced and (units := await units_in_further_subnets(call)):
-        risk = f"its previous system {cutting_off(units)}; accept that with --force"
-        problems.insert(0, (without_further[0], risk))
+        if previous.argosy:
+            returning.setdefault(previous.argosy, machine)
+    if returning and not is_forced:
+        oldest = min(returning, key=sort_key)
+        risks = [f"its previous system {harm}; accept that with --force" async for harm in harms_of(call, oldest)]
+        problems[:0] = [(returning[oldest], risk) for risk in risks]
     if problems:
         raise _refusal(call, "no machine is rolled back", problems)
     return versions

@@ -1,0 +1,49 @@
+"""Describes what an earlier version does to a cluster, for a downgrade and for a rollback.  Pure.
+
+Each text is the end of a sentence whose subject is that version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from ..unitfile import parser
+from ..unitfile.container._store_access import wants_listener
+from ._newer_settings import listed
+
+#: The first version that answers a container's requests for the store's members and status.
+MEMBERS_INSIDE_SINCE = "0.11.0"
+
+
+def has_store_inside(unit: str, text: str) -> bool:
+    """Return whether a unit's container has the store on its loopback."""
+    with suppress(ValueError):  # It is a timer, or only the hosts' version reads it.
+        return wants_listener(parser.load(unit, text)[0])
+    return False
+
+
+def hiding_members(services: Sequence[str]) -> str:
+    """Return the warning for the services that have the store on their loopback."""
+    return (
+        "does not tell containers the store's members, so Patroni demotes its primary unless it uses the v2 API "
+        f"with use_proxies; check whether these ask for the members: {listed(services)}"
+    )
+
+
+def ending_restores(volumes: Sequence[str]) -> str:
+    """Return the warning for the volumes that are being restored."""
+    return (
+        "cannot continue a restore with --in-place, which would leave its services without their data; "
+        f"wait until these volumes are restored: {listed(volumes)}"
+    )
+
+
+def promoting_standby(size: int, voters: Sequence[str], standby: Sequence[str]) -> str:
+    """Return the warning for a second server that would get a vote, or an empty string.  ``size`` may vote."""
+    if size == 1 or len(voters) != 1 or len(standby) != 1:
+        return ""
+    return (
+        f"gives the standby {standby[0]} a vote, so the cluster then stops if either server is lost; "
+        "run 'argosy cluster voters 1' first"
+    )
