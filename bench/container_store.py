@@ -11,7 +11,7 @@ from pathlib import Path
 from statistics import median
 
 from cli.demo.lab.network import in_network
-from fleet.unitfile.container._store_access import ADDRESS
+from fleet._store_endpoint import ADDRESS
 from tests.real.network.images import MUSL
 from tests.real.network.site import missing, running_site
 

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from actors.replica.messages import ChangeConfig, MemberInfo, ReplicaStatus
-from fleet.unitfile.container._store_access import ENDPOINT
+from fleet._store_endpoint import ENDPOINT
 from kernel.errors import Grpc
 from kernel.host_port import join_host_port
 

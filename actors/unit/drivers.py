@@ -15,6 +15,7 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
+from fleet import _store_endpoint
 from fleet.container import arguments
 from fleet.container.arguments import ContainerRun
 from fleet.recovery import Notes
@@ -151,7 +152,9 @@ class ContainerDriver(Driver):
         return ports.containers
 
     def endpoint(self, here: Here) -> str:
-        return _store_access.ENDPOINT if has_own_listener(self.spec, here) else here.container_endpoint or here.endpoint
+        return (
+            _store_endpoint.ENDPOINT if has_own_listener(self.spec, here) else here.container_endpoint or here.endpoint
+        )
 
     def command(self, service: Service, action: Run, context: CommandContext) -> Process | Inside | ContainerRun:
         """Build the request that creates the container for the start step, or else a command inside or outside it."""
@@ -185,7 +188,7 @@ class ContainerDriver(Driver):
         It gets no cgroup: the limits are the container's.
         """
         environment = {**context.environment, **_step_variables(service, action.step)}
-        if environment.get(_store_access.VARIABLE) == _store_access.ENDPOINT:
+        if environment.get(_store_access.VARIABLE) == _store_endpoint.ENDPOINT:
             environment[_store_access.VARIABLE] = context.machine_endpoint
         setup = replace(execution.arguments(self.spec, action.command, False, ""), cgroup=None, access="none")
         return Process(action.command.expand(environment), environment, False, setup)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from msgspec import json
 
+from .._store_endpoint import ENDPOINT
 from ..unit_identity import has_bare_keys, parse_keys
-from ..unitfile.container._store_access import ENDPOINT, KERNEL_RUNTIMES, VARIABLE
+from ..unitfile.container._store_access import KERNEL_RUNTIMES, VARIABLE
 from ._widened_keys import widenings
 from .context import Context, Unit
 from .model import EXTENSION

@@ -6,11 +6,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any
 
+from .._store_endpoint import ENDPOINT
 from ..network import isolation
 from ..network.records import ENGINE_NETWORK, NetworkConfig
 from ..network.resolv_conf import DNS_PORT, DOMAIN, NETWORKS_DOMAIN, ResolvConf
 from ..unitfile.container import assembly, networks, pods
-from ..unitfile.container._store_access import ENDPOINT, VARIABLE
+from ..unitfile.container._store_access import VARIABLE
 from ..unitfile.container.section import ContainerSpec
 from ..unitfile.spec import UnitSpec
 from .arguments import ContainerRun, EngineNetwork, Networking, create_arguments

@@ -7,8 +7,8 @@ import socket
 from collections.abc import Callable
 from functools import partial
 
+from fleet._store_endpoint import ADDRESS
 from fleet.network.port import NetworkError
-from fleet.unitfile.container._store_access import ADDRESS
 
 from .engine import ContainerState
 from .routes import in_network_of

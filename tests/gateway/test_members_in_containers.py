@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from actors.replica.messages import MemberInfo
 from brain import commands
-from fleet.unitfile.container._store_access import ENDPOINT
+from fleet._store_endpoint import ENDPOINT
 from gateway.grpc.framing import framed
 from gateway.grpc.protobuf import CLASSES
 from gateway.http.caller import Caller, PlacedUnit

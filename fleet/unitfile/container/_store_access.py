@@ -6,11 +6,9 @@ that namespace can connect.
 
 from __future__ import annotations
 
+from ..._store_endpoint import ENDPOINT
 from ..spec import UnitSpec
 
-#: The address in the container. Its port is not 2379 or 4001, which the container's own program may need.
-ADDRESS = ("127.0.0.1", 14001)
-ENDPOINT = f"http://{ADDRESS[0]}:{ADDRESS[1]}"
 VARIABLE = "ARGOSY_ENDPOINT"
 #: The runtimes whose containers use the kernel's network stack, in which the host listens.
 KERNEL_RUNTIMES = ("", "runc", "crun")

@@ -17,7 +17,7 @@ import pytest
 
 from cli import examples
 from cli.demo.lab.network import in_network
-from fleet.unitfile.container._store_access import ADDRESS, ENDPOINT
+from fleet._store_endpoint import ADDRESS, ENDPOINT
 from gateway.http.clients import SERVICE_CALLS_MAX
 
 from ... import real_etcd
