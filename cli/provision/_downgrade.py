@@ -11,9 +11,12 @@ from msgspec import Struct
 from actors.operator.first_versions import MACHINE_VERSIONS, why_off
 from actors.operator.verb import Query
 from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import kv as kv_verbs
 from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
+from fleet.network._further_units import ADDRESSED, further_bridges, units_behind
+from fleet.network.records import SUBNETS
 from fleet.network.subnets import cutting_off
 from fleet.records import Desired
 from fleet.updates._downgrade_harms import (
@@ -32,6 +35,8 @@ from .ssh_install import AddError
 #: The first version that offers the store inside containers. Earlier ones take such a container for a sealed one that
 #: has lost its seal, and kill it. They do read ``Keys=``, so no table of keys declares this.
 _STORE_INSIDE_SINCE = "0.10.0"
+#: The most keys that are read at once. A host answers in a single turn.
+_KEYS_MAX = 10_000
 _Answer = TypeVar("_Answer")
 
 
@@ -50,6 +55,19 @@ class _File(Struct):
     desired: Desired
 
 
+class _Key(Struct):
+    """The part of an item of ``kv.ls`` that is needed here."""
+
+    key: str
+    value: str
+
+
+class _Keys(Struct):
+    """The answer to ``kv.ls``."""
+
+    items: list[_Key]
+
+
 class Downgrade:
     """A change from the version ``present`` to the earlier version ``wanted``."""
 
@@ -65,8 +83,14 @@ class Downgrade:
 
         A failed check is a warning too, because the downgrade may be the repair of a version that does not answer.
         """
-        of_services = (self._unreadable, self._killed, self._cut_off, self._half_restored, self._without_members)
-        for check in (*of_services, self._second_vote):
+        for check in (
+            self._unreadable,
+            self._killed,
+            self._half_restored,
+            self._without_members,
+            self._second_vote,
+            self._cut_off,
+        ):
             try:
                 yield from check()
             except AddError as error:
@@ -92,8 +116,7 @@ class Downgrade:
             )
 
     def _cut_off(self) -> Iterator[str]:
-        is_due = self._loses(ADDS_SUBNETS) and self._voters_have(ADDS_SUBNETS)
-        if units := self._fetch(network_verbs.FURTHER_UNITS.query()) if is_due else []:
+        if units := self._in_further_subnets() if self._loses(ADDS_SUBNETS) else []:
             self.harmed.update(units)
             yield f"the downgrade {cutting_off(units)}"
 
@@ -113,6 +136,21 @@ class Downgrade:
             votes = self._fetch(cluster_verbs.VOTERS.query())
             if harm := promoting_standby(votes.size, votes.voters, votes.standby):
                 yield f"{self._wanted} {harm}"
+
+    def _in_further_subnets(self) -> list[str]:
+        """Return the units there, also in a repeated downgrade, when a voter of the earlier version may answer."""
+        if self._voters_have(ADDS_SUBNETS):
+            return self._fetch(network_verbs.FURTHER_UNITS.query())
+        bridges = further_bridges(value for _, value in self._stored(SUBNETS))
+        prefixes = ADDRESSED if bridges else ()
+        return sorted({unit for prefix in prefixes for unit in units_behind(bridges, self._stored(prefix))})
+
+    def _stored(self, prefix: bytes) -> list[tuple[bytes, bytes]]:
+        """Return the keys below a prefix, with their values."""
+        items = self._fetch(Query(kv_verbs.LIST(key=prefix.decode(), limit=_KEYS_MAX + 1), _Keys)).items
+        if len(items) > _KEYS_MAX:
+            raise AddError(f"containers in further subnets are not looked for among more than {_KEYS_MAX} records")
+        return [(item.key.encode(), item.value.encode()) for item in items]
 
     def _with_store_inside(self) -> list[str]:
         """Return the launched services whose containers have the store on their loopback."""

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from fleet.network.ranges import bridge_address
-from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord, names_in_member_key
-from fleet.records import ENDPOINTS, EndpointRecord
-from fleet.records._sides import unit_of
+from fleet.network._further_units import ADDRESSED, further_bridges, units_behind
+from fleet.network.records import SUBNETS
 
 from ..call import Call
 from ._pages import pages
@@ -15,15 +13,9 @@ async def units_in_further_subnets(call: Call) -> list[str]:
     """Return the sorted names of their units."""
     bridges = set[str]()
     async for page in pages(call, SUBNETS):
-        bridges.update(bridge_address(subnet) for _, item in page for subnet in SubnetRecord.load(item.value).further)
-    if not bridges:
-        return []
+        bridges |= further_bridges(item.value for _, item in page)
     units = set[str]()
-    async for page in pages(call, MEMBERS):
-        for key, item in page:
-            if bridge_address(MemberRecord.load(item.value).address) in bridges:
-                units.add(unit_of(names_in_member_key(key).unit))
-    async for page in pages(call, ENDPOINTS):
-        records = (EndpointRecord.load(item.value) for _, item in page)
-        units.update(unit_of(one.unit) for one in records if bridge_address(one.container_address) in bridges)
+    for prefix in ADDRESSED if bridges else ():
+        async for page in pages(call, prefix):
+            units.update(units_behind(bridges, ((key, item.value) for key, item in page)))
     return sorted(units)

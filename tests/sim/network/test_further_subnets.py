@@ -45,8 +45,8 @@ def further(site: Connected) -> list[str]:
     return [subnet for row in site.fleet.do("network.status") for subnet in row["further_subnets"]]
 
 
-def add_lost_machine(site: Connected, version: str) -> None:
-    record = MachineRecord("old", "old", "", {}, "", role="agent", argosy=version)
+def add_lost_machine(site: Connected, version: str, role: str = "agent") -> None:
+    record = MachineRecord("old", "old", "", {}, "", role=role, argosy=version)
     site.fleet.leader().host.raft.ask(Propose(commands.put(key_of(MACHINES, "old"), record.dump()), 5.0), block=False)
     site.require("the leader has decided", lambda: bool(site.stored(FURTHER_ALLOWED)) == (version == VERSION))
     site.world.run(2)
@@ -81,8 +81,12 @@ def test_an_older_host_delays_them(site: Connected) -> None:
 
 
 @pytest.mark.usefixtures("small_subnets")
-def test_a_downgrade_names_the_containers_in_them(site: Connected) -> None:
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_a_downgrade_names_the_containers_in_them(site: Connected, is_resumed: bool) -> None:
     site.deploy("shop", 3)
+    if is_resumed:
+        add_lost_machine(site, "0.10.0", role="voter")
+        site.world.run(1)
     stem = further(site)[0].removesuffix("0/24")
     affected = sorted(one.unit for one in site.containers("a1") if one.address.startswith(stem))
     session = Mock()
