@@ -9,7 +9,7 @@ from fleet.records._way_back import WayBack
 from fleet.records.machines import Quarantine
 from fleet.troubles import distributions, unpatched
 from fleet.troubles.report import some
-from fleet.troubles.trouble import Trouble, argosy
+from fleet.troubles.trouble import Trouble, argosy, id_of
 from fleet.updates.quarantines import update_of
 from fleet.updates.rounds import CANCEL, ROUND, RebootRound
 
@@ -35,7 +35,10 @@ def failed_updates(cluster: str, fleet: FleetMirror) -> list[Trouble]:
 
 
 def _of_doubts(halted: Trouble, current: RebootRound, fleet: FleetMirror) -> list[Trouble]:
-    """Report a service that is down after it has failed on an updated machine, without waiting for the verdict."""
+    """Report a service that is down after it has failed on an updated machine, without waiting for the verdict.
+
+    The trouble has an id of its own, so that a verdict which needs a person is sent as another alert.
+    """
     clearance = fleet.orders(current.left[0]).clearance if current.left else None
     for doubt in clearance.doubts.values() if clearance is not None else ():
         turn = fleet.orders(doubt.suspects[0]).turn if doubt.suspects else None
@@ -43,7 +46,8 @@ def _of_doubts(halted: Trouble, current: RebootRound, fleet: FleetMirror) -> lis
             remedy = "The round goes on by itself if the service fails without the update too. "
             remedy += _way_back(fleet, fleet.machine_name(doubt.suspects[0]), turn.way_back)
             reason = f"{doubt.reason}, after {update_of(turn)}"
-            return [replace(halted, reason=reason, remedy=f"{remedy}To see the verdict", fix=argosy("doctor"))]
+            early = replace(halted, id=id_of(halted.kind, "doubt"), reason=reason)
+            return [replace(early, remedy=f"{remedy}To see the verdict", fix=argosy("doctor"))]
     return []
 
 
