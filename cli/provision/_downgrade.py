@@ -6,8 +6,6 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import Protocol, TypeVar
 
-from msgspec import Struct
-
 from actors.operator.first_versions import MACHINE_VERSIONS, why_off
 from actors.operator.verb import Query
 from actors.operator.verbs import cluster as cluster_verbs
@@ -15,6 +13,7 @@ from actors.operator.verbs import kv as kv_verbs
 from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
+from actors.operator.verbs.rows import FileRow
 from fleet.network._further_units import ADDRESSED, further_bridges, units_behind
 from fleet.network.records import SUBNETS
 from fleet.network.subnets import cutting_off
@@ -45,27 +44,6 @@ class Fetch(Protocol):
 
     def __call__(self, query: Query[_Answer]) -> _Answer:
         """Return the answer."""
-
-
-class _File(Struct):
-    """The part of a row of ``unit.files`` that is needed here."""
-
-    unit: str
-    hash: str
-    desired: Desired
-
-
-class _Key(Struct):
-    """The part of an item of ``kv.ls`` that is needed here."""
-
-    key: str
-    value: str
-
-
-class _Keys(Struct):
-    """The answer to ``kv.ls``."""
-
-    items: list[_Key]
 
 
 class Downgrade:
@@ -147,7 +125,7 @@ class Downgrade:
 
     def _stored(self, prefix: bytes) -> list[tuple[bytes, bytes]]:
         """Return the keys below a prefix, with their values."""
-        items = self._fetch(Query(kv_verbs.LIST(key=prefix.decode(), limit=_KEYS_MAX + 1), _Keys)).items
+        items = self._fetch(kv_verbs.LIST_TEXTS.query(key=prefix.decode(), limit=_KEYS_MAX + 1)).items
         if len(items) > _KEYS_MAX:
             raise AddError(f"containers in further subnets are not looked for among more than {_KEYS_MAX} records")
         return [(item.key.encode(), item.value.encode()) for item in items]
@@ -165,8 +143,8 @@ class Downgrade:
         return not why_off([Feature(version, Scope.VOTERS)], self._fetch(MACHINE_VERSIONS))
 
     @cached_property
-    def _files(self) -> list[tuple[_File, str]]:
+    def _files(self) -> list[tuple[FileRow, str]]:
         """The stored files with their texts. Of a template's instances, one stands for all that are alike."""
-        rows = self._fetch(Query(unit_verbs.FILES(), list[_File]))
+        rows = self._fetch(unit_verbs.FILES.query())
         distinct = {(service_of(row.unit), row.hash, row.desired): row for row in rows}
         return [(row, self._fetch(unit_verbs.CAT.query(unit=row.unit))) for row in distinct.values()]

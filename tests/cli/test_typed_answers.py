@@ -46,6 +46,7 @@ PLAIN_HANDLERS = {
     "cluster.move-store",
     "cluster.snapshot",
     "cluster.token",
+    "kv.ls",  # Its values are text or bytes, which msgspec cannot read as one type.
     "lock.acquire",
     "lock.release",
     "secret.list",

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec import Struct
+
 from ..arguments import Arguments
 from ..verb import Verb
 
@@ -55,8 +57,23 @@ class DeleteArguments(Arguments, frozen=True):
     prefix: bool = False
 
 
+class TextItem(Struct):
+    """A key whose value is UTF-8."""
+
+    key: str
+    value: str
+
+
+class TextItems(Struct):
+    """The answer to ``kv.ls`` for a prefix that has only such keys."""
+
+    items: list[TextItem]
+
+
 GET = Verb("kv.get", GetArguments)
 LIST = Verb("kv.ls", ListKeysArguments)
+#: ``LIST`` has no declared answer, because msgspec cannot convert a value that is either text or bytes.
+LIST_TEXTS = LIST.answering(TextItems)
 BROWSE = Verb("kv.browse", BrowseArguments)
 WATCH = Verb("kv.watch", WatchArguments)
 PUT = Verb("kv.put", PutArguments)

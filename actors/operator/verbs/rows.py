@@ -42,6 +42,15 @@ class UnitRow(_UnitRowKeywords):
     network_out_bytes_per_s: float | None = None
 
 
+class FileRow(Struct):
+    """A unit's file."""
+
+    unit: str
+    hash: str
+    desired: Desired
+    machines: list[str]
+
+
 class PlanRow(Struct):
     """One unit of a plan: ``create``, ``start``, ``update``, ``destroy`` or ``none``."""
 

@@ -11,7 +11,7 @@ from ..verb import Deferred, Verb, either
 from .logs import Logs
 
 if TYPE_CHECKING:
-    from .rows import UnitRow
+    from .rows import FileRow, UnitRow
     from .unit_status import Explanation, UnitDetails, UnitPage, UnitStatus
 
 
@@ -162,6 +162,13 @@ def _rows() -> type[list[UnitRow]]:
 
 
 @Deferred
+def _files() -> type[list[FileRow]]:
+    from .rows import FileRow
+
+    return list[FileRow]
+
+
+@Deferred
 def _details() -> type[list[UnitDetails]]:
     from .unit_status import UnitDetails
 
@@ -223,7 +230,7 @@ DESTROY = Verb("unit.destroy", ChangeArguments).answering(either(Destroyed, bool
 RELOAD_HERE = Verb("host.reload", UnitArguments)
 LIST = Verb("unit.list", Arguments).answering(_rows)
 PAGE = Verb("unit.page", UnitPageArguments).answering(_page)
-FILES = Verb("unit.files", Arguments)
+FILES = Verb("unit.files", Arguments).answering(_files)
 HISTORY = Verb("unit.history", UnitArguments)
 WHY = Verb("unit.why", ExplainArguments).answering(_explanation)
 CAT = Verb("unit.cat", UnitArguments).answering(str)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from actors.operator import pace
+from actors.operator._state import _pages
 from actors.operator.command import Command
 from actors.operator.commands.monitoring import pages, troubles
 from actors.operator.troubles import failover, index, limits, network, precautions
@@ -30,7 +31,7 @@ TURNS = [
     (troubles, "TURN_MACHINES", 8),
     (troubles, "TURN_TROUBLES", 2),
     (index, "TURN_KEYS", 4),
-    (limits, "TURN_RECORDS", 4),
+    (_pages, "TURN_RECORDS", 4),
     (limits, "TURN_ROWS", 4),
     (precautions, "TURN_UNITS", 8),
     (failover, "APPS_MAX", 2),

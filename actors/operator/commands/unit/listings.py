@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 import msgspec
-from msgspec import Struct
 from msgspec.structs import asdict, replace
 
 from brain.store import Store
@@ -27,7 +26,7 @@ from ...call import Call
 from ...completion import Completion
 from ...fleet_mirror import FleetMirror
 from ...verbs import unit as unit_verbs
-from ...verbs.rows import UnitRow
+from ...verbs.rows import FileRow, UnitRow
 from ...verbs.unit import ExplainArguments, RecordsArguments
 from ...verbs.unit_status import StatusRow, UnitDetails, UnitEvent, UnitStateRow, UnitStatus
 from ._logs import LogReply
@@ -159,15 +158,6 @@ def cat(call: Call, args: UnitArguments) -> str:
     if record is None:
         raise Missing(f"unknown unit {args.unit}")
     return unmarked(record.content)
-
-
-class FileRow(Struct):
-    """A unit's file."""
-
-    unit: str
-    hash: str
-    desired: Desired
-    machines: list[str]
 
 
 async def list_files(call: Call, _: Arguments) -> list[FileRow]:
