@@ -125,9 +125,11 @@ def save_files(folder: str, options: Sequence[str], check: Check = lambda: None)
     staging = f"{glob.escape(os.path.realpath(folder))}/**/{STAGING_PREFIX}*-*"
     snapshot, errors = _save([*options, f"--exclude={staging}", "."], folder=folder, check=check)
     if unread := re.search(r"^error(?!.*no such file or directory).*", errors, re.MULTILINE):
-        note_fact(snapshot, Fact.INCOMPLETE)
-        with suppress(VolumeError):  # earlier versions do not read notes
-            tag(snapshot, add=INCOMPLETE_TAG)
+        try:
+            note_fact(snapshot, Fact.INCOMPLETE)
+        finally:  # Earlier versions read only the tag, and it needs less room than a note.
+            with suppress(VolumeError):
+                tag(snapshot, add=INCOMPLETE_TAG)
         raise VolumeError(f"the backup lacks files that could not be read ({unread[0][:300]})")
     return snapshot
 

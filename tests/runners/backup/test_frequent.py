@@ -108,6 +108,22 @@ def test_a_full_repository_keeps_the_good_backups_if_the_newest_is_damaged(machi
     assert good.id in [one.id for one in saved()]
 
 
+def test_a_backup_that_lacks_files_displaces_no_complete_one_if_its_note_finds_no_room(machine, monkeypatch):
+    save = repository._save
+
+    def fill_the_repository(arguments, **options):
+        if len(saved()) > 1:
+            raise VolumeError("restic: Fatal: unable to save snapshot: Write: no space left on device")
+        return save(arguments, **options)[0], "error: read rows: input/output error"
+
+    (machine.lib / "a/rows").write_text("rows")
+    assert machine.back_up(keep=1, is_frequent=True) == 0
+    (complete,) = saved()
+    monkeypatch.setattr(repository, "_save", fill_the_repository)
+    assert machine.back_up(keep=1, is_frequent=True) == 1
+    assert [one.id for one in saved() if one.is_complete] == [complete.id]
+
+
 def small_repository(machine, monkeypatch) -> Path:
     """Use a repository on a disk of 8 MiB, and fill 6 MiB with one backup that is kept and two that have expired."""
     disk = machine.lib / "b"
