@@ -124,11 +124,11 @@ class Downgrade:
         return sorted({unit for prefix in prefixes for unit in units_behind(bridges, self._stored(prefix))})
 
     def _stored(self, prefix: bytes) -> list[tuple[bytes, bytes]]:
-        """Return the keys below a prefix, with their values."""
-        items = self._fetch(kv_verbs.LIST_TEXTS.query(key=prefix.decode(), limit=_KEYS_MAX + 1)).items
+        """Return the keys below a prefix with their values, if those are text, as records are."""
+        items = self._fetch(kv_verbs.LIST.query(key=prefix.decode(), limit=_KEYS_MAX + 1)).items
         if len(items) > _KEYS_MAX:
             raise AddError(f"containers in further subnets are not looked for among more than {_KEYS_MAX} records")
-        return [(item.key.encode(), item.value.encode()) for item in items]
+        return [(item.key.encode(), item.value.encode()) for item in items if isinstance(item.value, str)]
 
     def _with_store_inside(self) -> list[str]:
         """Return the launched services whose containers have the store on their loopback."""

@@ -57,23 +57,22 @@ class DeleteArguments(Arguments, frozen=True):
     prefix: bool = False
 
 
-class TextItem(Struct):
-    """A key whose value is UTF-8."""
+class ListedKey(Struct):
+    """A key with its value, which is text if it is UTF-8, and bytes otherwise."""
 
     key: str
-    value: str
+    #: msgspec cannot convert to a union of text and bytes.
+    value: object
 
 
-class TextItems(Struct):
-    """The answer to ``kv.ls`` for a prefix that has only such keys."""
+class ListedKeys(Struct):
+    """The part of the answer to ``kv.ls`` that has the keys."""
 
-    items: list[TextItem]
+    items: list[ListedKey]
 
 
 GET = Verb("kv.get", GetArguments)
-LIST = Verb("kv.ls", ListKeysArguments)
-#: ``LIST`` has no declared answer, because msgspec cannot convert a value that is either text or bytes.
-LIST_TEXTS = LIST.answering(TextItems)
+LIST = Verb("kv.ls", ListKeysArguments).answering(ListedKeys)
 BROWSE = Verb("kv.browse", BrowseArguments)
 WATCH = Verb("kv.watch", WatchArguments)
 PUT = Verb("kv.put", PutArguments)
