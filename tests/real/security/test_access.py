@@ -30,6 +30,15 @@ def _as(cluster: Cluster, context: Path, *words: str) -> subprocess.CompletedPro
     return run_argosy(cluster.home, "--context", str(context), *words)
 
 
+def _wait_for_refusal(cluster: Cluster, name: str) -> None:
+    """Wait until a refusal is in the audit log.  It is stored after its answer, and would disturb a later test."""
+
+    def is_logged() -> bool:
+        return any(row["who"] == name for row in cluster.ask("access.log", refused=True)["rows"])
+
+    wait_until(f"the refusal of {name} in the audit log", is_logged)
+
+
 def test_a_reader_can_read_but_not_write(cluster: Cluster, tmp_path: Path) -> None:
     """One context file grants the access, works from any location, and ends when it is revoked."""
     cluster.submit("web", "[Service]\nExecStart=/bin/true\nEnvironment=A=1\n")
@@ -39,6 +48,7 @@ def test_a_reader_can_read_but_not_write(cluster: Cluster, tmp_path: Path) -> No
     assert "Environment=A=1" in _as(cluster, context, "unit", "cat", "web").stdout
     refused = _as(cluster, context, "unit", "destroy", "web")
     assert refused.returncode == 1 and "your role is reader" in refused.stderr
+    _wait_for_refusal(cluster, "bob")
     link = ClientSession(str(context), f"127.0.0.1:{local_cluster.TRANSPORT + 3 + cluster.offset}")
     assert link.try_ask("unit.list")
     assert cluster.ask("access.revoke", name="bob")
@@ -82,6 +92,7 @@ def test_a_token_opens_fleets_api_as_its_role_allows(cluster: Cluster) -> None:
     writer = _grant(cluster, "ci", "--token", "--role", "administrator")
     path = "/fleet/v1/units/web.service"
     assert _ask(cluster, reader, "PUT", path, UNIT).status == 403
+    _wait_for_refusal(cluster, "board")
     assert _ask(cluster, writer, "PUT", path, UNIT).status == 201
     assert _ask(cluster, reader, "GET", path).json()["name"] == "web.service"
     assert _ask(cluster, "argosy-access.ci.wrong", "GET", path).status == 401
