@@ -24,10 +24,15 @@ def test_a_service_follows_its_image_and_says_what_it_waits_for(tmp_path):
     def await_why(pattern):
         wait_until(pattern, lambda: re.search(pattern, site.ok("unit", "why", UNIT)), look_s=2.0)
 
-    def start_without_the_image(machine):
-        site.ok("unit", "stop", UNIT)
+    def prune(machine):
         machine.ok("docker", "container", "prune", "--force")
         machine.ok("docker", "image", "prune", "--all", "--force")
+        return not images_on(machine)
+
+    def start_without_the_image(machine):
+        site.ok("unit", "stop", UNIT)
+        # A stop is reported before its container is removed, and until then the engine keeps the image in silence.
+        wait_until("the image's removal", lambda: prune(machine), look_s=1.0)
         site.ok("unit", "start", UNIT, "--no-block")
 
     with running_site(tmp_path, 1, 1) as site, registry_on(site) as registry:
@@ -41,7 +46,7 @@ def test_a_service_follows_its_image_and_says_what_it_waits_for(tmp_path):
         registry.is_limited = True
         start_without_the_image(first)
         running = site.container(UNIT)
-        assert running[0] is spare
+        assert running[0] is spare, site.ok("unit", "logs", UNIT)
 
         drain = site.argosy("machine", "drain", spare.name)
         assert drain.returncode == 1 and re.search("toomanyrequests|429", drain.stderr), drain.stderr
