@@ -115,7 +115,10 @@ class Lab:
     def python(self, script: str) -> str:
         """Run a script that has the pool of volumes as ``pool``."""
         opening = f"import rados, rbd\nceph = rados.Rados(conffile='{self.files[0].config}')\nceph.connect()\n"
-        command = [helper.SYSTEM_PYTHON, "-I", "-c", f"{opening}pool = ceph.open_ioctx('volumes')\n{script}"]
+        # An orderly exit would destroy the library's global objects while its threads still use them.
+        closing = "import os\nos._exit(0)"
+        program = f"{opening}pool = ceph.open_ioctx('volumes')\n{script}\n{closing}"
+        command = [helper.SYSTEM_PYTHON, "-I", "-u", "-c", program]
         return subprocess.check_output(command, text=True, timeout=600)
 
     def tool(self, *words: str) -> str:
