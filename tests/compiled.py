@@ -5,5 +5,6 @@ import pytest
 from brain import raft
 
 needs_interpreter = pytest.mark.skipif(
-    raft.__file__.endswith(".so"), reason="compiled code ignores patched methods, and reads attributes directly"
+    raft.__file__.endswith(".so"),
+    reason="compiled code ignores patched methods, reads attributes directly, and refuses interpreted subclasses",
 )

@@ -15,7 +15,8 @@ def test_the_end_of_the_old_lease_does_not_disturb_a_planned_restart() -> None:
     ports = Mock(containers=None, processes=Mock(boot_id="b1"), rng=Mock(token=lambda: "8"))
     identity = Mock(id="a1", trial_from="")
     identity.name = "a1"
-    lease = MachineLease(Mock(now=lambda: 100.0), store, ports, identity, Mock(), lambda: None)
+    record = Mock(dump=lambda: b"record")
+    lease = MachineLease(Mock(now=lambda: 100.0), store, ports, identity, lambda: record, lambda: None)
     Task(lease._acquire()).step()
     Task(lease._renew(lease.id, 100.0, 2.0)).step()
     Task(lease.outlast_restart({}, {}, {})).step()

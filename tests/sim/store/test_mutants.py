@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from ...compiled import needs_interpreter
 from ..cluster import SimFailure, run_seed
 from ..mutants import MUTANTS
 
@@ -12,6 +13,7 @@ FOUND_BY = {"vote_without_sync": 0, "ack_without_sync": 0, "read_without_quorum"
 SEEDS_TRIED = 60
 
 
+@needs_interpreter
 @pytest.mark.parametrize("mutant", sorted(FOUND_BY))
 def test_a_planted_bug_is_caught(mutant: str) -> None:
     """Vote or acknowledgement before the sync, a read without a quorum, an early apply."""
