@@ -14,6 +14,7 @@ from . import (
     constraints,
     files,
     ignored,
+    limits,
     names,
     quoting,
     routes,
@@ -363,7 +364,7 @@ def _service(draft: Draft[UnitSpec], value: str) -> None:
 def _keys(draft: Draft[UnitSpec], value: str) -> list[unit_identity.KeyRight]:
     found = unit_identity.parse_keys(value, draft.expand)
     if len(draft.spec.keys) + len(found) > unit_identity.KEYS_MAX:
-        raise ValueError(f"keys_max: a unit has at most {unit_identity.KEYS_MAX} entries")
+        raise ValueError(limits.TOO_MANY_KEYS)
     draft.warnings.extend(unit_identity.about_wildcards(found))
     return found
 

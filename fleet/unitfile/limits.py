@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from ..unit_identity import KEYS_MAX
 from .syntax import Problem, Setting
 
 #: The maximum number of assignments to one key, and of the entries in them.
@@ -23,6 +24,8 @@ COMMAND_BYTES_MAX = 8 * 1024 * 1024
 PATH_CHARS_MAX = 4_096
 #: If variables add more than this to a unit's commands, both readings are taken to differ without a comparison.
 COMPARED_CHARS_MAX = 64 * 1024
+#: The refusal of too many entries in ``Keys=``, whose own limit is below ``ENTRIES_MAX``.
+TOO_MANY_KEYS = f"keys_max: a unit has at most {KEYS_MAX} entries"
 #: The beginnings of the keys that hold commands or free text, whose words are not entries of a list.
 _TEXT = (
     "Exec",
@@ -63,7 +66,9 @@ def of_file(file: str, settings: list[Setting], uncounted: str = "") -> Problem 
         specifiers += value.replace("%%", "").count("%")
         if key != uncounted and not _is_foreign(setting):
             entries[setting.section, key] += 1 if key.startswith(_TEXT) else count + _alternatives(value)
-        if entries[setting.section, key] > ENTRIES_MAX:
+        if entries[setting.section, key] > ENTRIES_MAX and (setting.section, key) == ("X-Argosy", "Keys"):
+            excess = TOO_MANY_KEYS
+        elif entries[setting.section, key] > ENTRIES_MAX:
             excess = f"entries_max: a key has at most {ENTRIES_MAX} entries in all its lines"
         elif words > WORDS_MAX:
             excess = f"words_max: the values of a file have at most {WORDS_MAX} words"

@@ -11,9 +11,10 @@ from fleet.compose._widened_keys import widenings
 from fleet.compose.model import Extension
 from fleet.container.arguments import ContainerRun, EngineNetwork, Networking
 from fleet.container.connection import with_store
-from fleet.unit_identity import KeyRight, about_wildcards
+from fleet.unit_identity import KEYS_MAX, KeyRight, about_wildcards
 from fleet.unitfile import parser
 from fleet.unitfile.container._store_access import wants_listener
+from fleet.unitfile.limits import ENTRIES_MAX
 
 from .projects import notes, project, refusal, spec
 
@@ -113,3 +114,16 @@ def test_a_star_is_no_wildcard():
 @pytest.mark.parametrize("key", Extension.__struct_fields__)
 def test_a_wrong_type_in_the_extension_names_its_service(key):
     assert "services.web.x-argosy" in refusal({"web": {"x-argosy": {key: {"a": "b"}}}})
+
+
+@pytest.mark.parametrize("count", [KEYS_MAX + 1, ENTRIES_MAX + 1])
+@pytest.mark.parametrize("is_one_text", [False, True])
+def test_too_many_keys_are_refused_with_their_own_limit(count, is_one_text):
+    entries = [f"/k{number} read" for number in range(count)]
+    message = refusal({"web": {"x-argosy": {"keys": ", ".join(entries) if is_one_text else entries}}})
+    assert f"keys_max: a unit has at most {KEYS_MAX} entries" in message and "entries_max" not in message
+
+
+def test_the_most_keys_are_accepted():
+    entries = [f"/k{number} read" for number in range(KEYS_MAX)]
+    assert len(spec(project({"web": {"x-argosy": {"keys": entries}}})).keys) == KEYS_MAX
