@@ -20,6 +20,7 @@ from fleet.network.subnets import cutting_off
 from fleet.records import Desired
 from fleet.updates._downgrade_harms import (
     MEMBERS_INSIDE_SINCE,
+    depending_on,
     ending_restores,
     has_store_inside,
     hiding_members,
@@ -68,6 +69,7 @@ class Downgrade:
             self._without_members,
             self._second_vote,
             self._cut_off,
+            self._dependents,
         ):
             try:
                 yield from check()
@@ -115,6 +117,14 @@ class Downgrade:
             if harm := promoting_standby(votes.size, votes.voters, votes.standby):
                 yield f"{self._wanted} {harm}"
 
+    def _dependents(self) -> Iterator[str]:
+        """Name the services that need those of the earlier checks. They stay outside ``harmed``, and so are judged."""
+        if self.harmed and (services := depending_on(self.harmed, self._launched_files())):
+            yield (
+                "further services depend on those, and a machine rolls back if one of them becomes unhealthy; "
+                f"remove the causes above, or stop these first: {listed(services)}"
+            )
+
     def _in_further_subnets(self) -> list[str]:
         """Return the units there, also in a repeated downgrade, when a voter of the earlier version may answer."""
         if self._voters_have(ADDS_SUBNETS):
@@ -132,8 +142,11 @@ class Downgrade:
 
     def _with_store_inside(self) -> list[str]:
         """Return the launched services whose containers have the store on their loopback."""
-        launched = ((file.unit, text) for file, text in self._files if file.desired is Desired.LAUNCHED)
-        return sorted({service_of(unit) for unit, text in launched if has_store_inside(unit, text)})
+        return sorted({service_of(unit) for unit, text in self._launched_files() if has_store_inside(unit, text)})
+
+    def _launched_files(self) -> list[tuple[str, str]]:
+        """Return the launched units with their texts."""
+        return [(file.unit, text) for file, text in self._files if file.desired is Desired.LAUNCHED]
 
     def _loses(self, first_version: str) -> bool:
         return is_older(self._wanted, first_version) and not is_older(self._present, first_version)

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
+from .._graph import reachable
 from ..files.layout import writable_owners
 from ..scheduling import start_order
 from ..scheduling.start_order import Instance
 from ..unitfile import names
 from .differences import other_form
-from .parts import reachable
 from .records import Change, Contents, Part
 from .replicas import instance_spec
 

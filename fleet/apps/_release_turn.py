@@ -9,6 +9,7 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
+from .._graph import reachable
 from ..causes import Cause
 from ..deploy._replacement import HELD_EXITS
 from ..deploy.census import Target
@@ -16,7 +17,7 @@ from ..records import Desired, VolumeOperation
 from ..records.units import Served
 from ..scheduling.start_order import Instance
 from . import _predecessors, handover, readiness
-from .parts import Seen, reachable
+from .parts import Seen
 from .records import AppRecord, Contents, Phase, Progress, Release, Stage
 from .release_edits import Delete, Edit, Halt, Put, Roll, Supersede, stop_edits
 from .release_history import finish

@@ -12,13 +12,14 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import cache
 from typing import NamedTuple
 
+from .._graph import reachable
 from ..unitfile import names
 from ..unitfile._relations import RESTART_WITH
 from ..unitfile.spec import UnitSpec
 from ..volumes import of_images, writes
 from ._predecessors import predecessor
 from .differences import service_of
-from .parts import Seen, reachable
+from .parts import Seen
 from .records import Contents, Part, Release
 from .replicas import instance_spec
 from .storage import mounts

@@ -5,12 +5,13 @@ Each unit file becomes a *part* of the release: a service, a template with its i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 
 from msgspec.structs import replace
 
+from .._graph import reachable
 from ..deploy.health import Run
 from ..files.layout import synced_versions
 from ..records import RolloutRecord
@@ -312,15 +313,3 @@ def outdated_for(
         needs = reachable(job, lambda name: parts[name].after + parts[name].requires)
         outdated[job] = [name for name in updated if name in needs and job in waits[name] and not parts[name].is_job]
     return {job: services for job, services in outdated.items() if services}
-
-
-def reachable(name: str, edges: Callable[[str], Collection[str]]) -> set[str]:
-    """Return every part that can be reached from ``name`` by following ``edges``, except ``name`` itself."""
-    reached: set[str] = set()
-    queue = list(edges(name))
-    while queue:
-        other = queue.pop()
-        if other not in reached:
-            reached.add(other)
-            queue += edges(other)
-    return reached - {name}

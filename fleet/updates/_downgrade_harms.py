@@ -5,15 +5,19 @@ Each text is the end of a sentence whose subject is that version.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 
+from .._graph import reachable
 from ..unitfile import parser
+from ..unitfile._relations import RESTART_WITH, SERVES_WITHOUT, START_ORDER
 from ..unitfile.container._store_access import wants_listener
-from ._newer_settings import listed
+from ._newer_settings import listed, service_of
 
 #: The first version that answers a container's requests for the store's members and status.
 MEMBERS_INSIDE_SINCE = "0.11.0"
+#: The keys with which a unit declares that it needs another one.
+_NEEDS = ("Wants", "Requires", "Requisite", "BindsTo", "PartOf", *START_ORDER, RESTART_WITH)
 
 
 def has_store_inside(unit: str, text: str) -> bool:
@@ -21,6 +25,23 @@ def has_store_inside(unit: str, text: str) -> bool:
     with suppress(ValueError):  # It is a timer, or only the hosts' version reads it.
         return wants_listener(parser.load(unit, text)[0])
     return False
+
+
+def depending_on(harmed: Collection[str], files: Iterable[tuple[str, str]]) -> list[str]:
+    """Return the other services that need a harmed one, directly or through others.  ``files`` are units and texts."""
+    origin = ""  # It leads to all harmed services, so that one search is enough.
+    needed_by = {origin: set(map(service_of, harmed))}
+    for unit, text in files:
+        for needed in _needs_of(unit, text):
+            needed_by.setdefault(service_of(needed), set()).add(service_of(unit))
+    return sorted(reachable(origin, lambda service: needed_by.get(service, ())) - needed_by[origin])
+
+
+def _needs_of(unit: str, text: str) -> set[str]:
+    with suppress(ValueError):  # It is a timer, or only the hosts' version reads it.
+        related = parser.load(unit, text)[0].related
+        return {other for key in _NEEDS for other in related.get(key, ())} - set(related.get(SERVES_WITHOUT, ()))
+    return set()
 
 
 def hiding_members(services: Sequence[str]) -> str:

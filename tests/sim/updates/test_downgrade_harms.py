@@ -81,6 +81,24 @@ def test_every_unreadable_service_is_named_although_their_files_are_equal(shell:
     assert harm.endswith(f"{wanted} cannot read {named}; deploy them without those settings")
 
 
+def test_the_launched_services_that_depend_on_a_harmed_one_are_named(shell: Shell) -> None:
+    lines = {
+        "db@": "[X-Argosy]\nKeys=jobs/ read",
+        "api": "[X-Argosy]\nStartRequires=db@.service",
+        "web@": "[X-Argosy]\nStartAfter=api.service",
+        "sidecar": "[Unit]\nBindsTo=db@1.service",
+        "stopped": "[X-Argosy]\nStartAfter=api.service",
+        "tolerant": "[X-Argosy]\nServesWithout=api.service\nStartAfter=api.service",
+        "later": "[Unit]\nAfter=db@1.service",
+    }
+    submit(shell, {f"{name}.service": f"{SERVICE}\n{line}\n" for name, line in lines.items()})
+    started = ["db@1", "api", "web@1", "web@2", "sidecar", "tolerant", "later"]
+    shell.ask("unit.start", {"units": started, "no_block": True})
+    unreadable, dependents = harms(VERSION, "0.10.0")
+    assert "Keys= in db@.service" in unreadable
+    assert "depend on" in dependents and dependents.endswith(": api.service, sidecar.service, web@.service")
+
+
 @pytest.mark.parametrize("shell", ["0.10.0"], indirect=True)
 def test_a_check_that_fails_is_a_risk_and_no_obstacle(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     submit(shell, {"plain.service": SERVICE})
