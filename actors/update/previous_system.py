@@ -9,7 +9,7 @@ from fleet.records import ORDERS, UNITS, Orders, UnitRecord, name_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.updates import rollbacks
 from fleet.updates._newer_settings import LISTED_MAX, newer_settings_of, service_of
-from fleet.version import KNOWS_SITES, RETIRES_MACHINES, VERSION, is_older
+from fleet.version import KNOWS_SITES, NAMED_MAX, RETIRES_MACHINES, VERSION, is_older
 from kernel.ports import Slots
 
 from ..local.store import StoreAccess
@@ -42,13 +42,13 @@ def _examine(slots: Slots, is_member: bool, is_forced: bool) -> PreviousSystem:
     )
 
 
-async def unreadable_records(actor: StoreClient, argosy: str) -> list[str]:
-    """Return what a version of Argosy would misread in the store, with examples of each kind. Agents cannot ask."""
+async def unreadable_records(actor: StoreClient, argosy: str, limit: int = NAMED_MAX) -> list[str]:
+    """Return what a version of Argosy would misread in the store, with up to ``limit`` examples. Agents cannot ask."""
     if not argosy or not is_older(argosy, VERSION):
         return []
     found = []
     if settings := await newer_settings(actor, argosy):
-        found.append(rollbacks.about_unreadable(settings))
+        found.append(rollbacks.about_unreadable(settings, limit))
     storage = await _storage(actor)
     if is_older(argosy, KNOWS_SITES) and storage is not None and storage.is_spread:
         found.append(f"cannot keep the storage spread over {storage.spread}; run 'argosy storage spread machines'")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import cached_property
 from typing import Protocol, TypeVar
 
@@ -14,10 +15,11 @@ from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.rows import FileRow
+from fleet.apps.clones.records import PREVIEWS, PreviewSettings
 from fleet.network._further_units import ADDRESSED, further_bridges, units_behind
 from fleet.network.records import SUBNETS
 from fleet.network.subnets import cutting_off
-from fleet.records import Desired
+from fleet.records import Desired, name_in
 from fleet.updates._downgrade_harms import (
     MEMBERS_INSIDE_SINCE,
     depending_on,
@@ -25,10 +27,21 @@ from fleet.updates._downgrade_harms import (
     has_store_inside,
     hiding_members,
     promoting_standby,
+    refusing_previews,
+    started_by,
 )
 from fleet.updates._newer_settings import LISTED_MAX, listed, newer_settings_of, service_in, service_of
 from fleet.updates.rollbacks import about_unreadable
-from fleet.version import ADDS_SUBNETS, EMPTIES_VOLUMES, KEEPS_STANDBY, LISTS_NEWER_SETTINGS, Feature, Scope, is_older
+from fleet.version import (
+    ADDS_SUBNETS,
+    EMPTIES_VOLUMES,
+    HAS_PREVIEWS,
+    KEEPS_STANDBY,
+    LISTS_NEWER_SETTINGS,
+    Feature,
+    Scope,
+    is_older,
+)
 
 from .ssh_install import AddError
 
@@ -38,6 +51,10 @@ _STORE_INSIDE_SINCE = "0.10.0"
 #: The most keys that are read at once. A host answers in a single turn.
 _KEYS_MAX = 10_000
 _Answer = TypeVar("_Answer")
+
+
+class Vanished(AddError):
+    """The cluster answers that what was asked for does not exist."""
 
 
 class Fetch(Protocol):
@@ -54,7 +71,7 @@ class Downgrade:
         self._fetch = fetch
         self._present = present
         self._wanted = wanted
-        #: The services and units that :meth:`harms` has named.
+        #: The services and units that :meth:`harms` has found to be harmed for certain.
         self.harmed = set[str]()
 
     def harms(self) -> Iterator[str]:
@@ -62,20 +79,23 @@ class Downgrade:
 
         A failed check is a warning too, because the downgrade may be the repair of a version that does not answer.
         """
+        failure = None
         for check in (
             self._unreadable,
             self._killed,
             self._half_restored,
             self._without_members,
             self._second_vote,
+            self._without_previews,
             self._cut_off,
             self._dependents,
         ):
             try:
                 yield from check()
             except AddError as error:
-                yield f"the downgrade may harm further services, which could not be listed: {error}"
-                return
+                failure = error
+        if failure is not None:
+            yield f"the downgrade may harm further services, which could not be listed: {failure}"
 
     def _unreadable(self) -> Iterator[str]:
         if self._voters_have(LISTS_NEWER_SETTINGS):  # Their tables may be newer than this client's.
@@ -106,9 +126,9 @@ class Downgrade:
             yield f"{self._wanted} {ending_restores(volumes)}"
 
     def _without_members(self) -> Iterator[str]:
+        """Name the services that may ask for the members. Most never do, so they stay outside ``harmed``."""
         is_due = self._loses(MEMBERS_INSIDE_SINCE) and not self._loses(_STORE_INSIDE_SINCE)
         if is_due and (services := self._with_store_inside()):
-            self.harmed.update(services)
             yield f"{self._wanted} {hiding_members(services)}"
 
     def _second_vote(self) -> Iterator[str]:
@@ -116,6 +136,12 @@ class Downgrade:
             votes = self._fetch(cluster_verbs.VOTERS.query())
             if harm := promoting_standby(votes.size, votes.voters, votes.standby):
                 yield f"{self._wanted} {harm}"
+
+    def _without_previews(self) -> Iterator[str]:
+        stored = [] if is_older(self._wanted, HAS_PREVIEWS) else self._stored(PREVIEWS)
+        routes = {name_in(PREVIEWS, key): PreviewSettings.load(value).route for key, value in stored}
+        if harm := refusing_previews(routes, self._wanted):
+            yield f"{self._wanted} {harm}"
 
     def _dependents(self) -> Iterator[str]:
         """Name the services that need those of the earlier checks. They stay outside ``harmed``, and so are judged."""
@@ -137,7 +163,7 @@ class Downgrade:
         """Return the keys below a prefix with their values, if those are text, as records are."""
         items = self._fetch(kv_verbs.LIST.query(key=prefix.decode(), limit=_KEYS_MAX + 1)).items
         if len(items) > _KEYS_MAX:
-            raise AddError(f"containers in further subnets are not looked for among more than {_KEYS_MAX} records")
+            raise AddError(f"there are more than {_KEYS_MAX} records below {prefix.decode()}")
         return [(item.key.encode(), item.value.encode()) for item in items if isinstance(item.value, str)]
 
     def _with_store_inside(self) -> list[str]:
@@ -145,8 +171,13 @@ class Downgrade:
         return sorted({service_of(unit) for unit, text in self._launched_files() if has_store_inside(unit, text)})
 
     def _launched_files(self) -> list[tuple[str, str]]:
-        """Return the launched units with their texts."""
-        return [(file.unit, text) for file, text in self._files if file.desired is Desired.LAUNCHED]
+        """Return the units that are launched, or whose timer is, with their texts."""
+        scheduled = {started_by(file.unit, text) for file, text in self._files if file.desired is Desired.LAUNCHED}
+        return [
+            (file.unit, text)
+            for file, text in self._files
+            if file.desired is Desired.LAUNCHED or service_of(file.unit) in scheduled
+        ]
 
     def _loses(self, first_version: str) -> bool:
         return is_older(self._wanted, first_version) and not is_older(self._present, first_version)
@@ -160,4 +191,8 @@ class Downgrade:
         """The stored files with their texts. Of a template's instances, one stands for all that are alike."""
         rows = self._fetch(unit_verbs.FILES.query())
         distinct = {(service_of(row.unit), row.hash, row.desired): row for row in rows}
-        return [(row, self._fetch(unit_verbs.CAT.query(unit=row.unit))) for row in distinct.values()]
+        found = []
+        for row in distinct.values():
+            with suppress(Vanished):
+                found.append((row, self._fetch(unit_verbs.CAT.query(unit=row.unit))))
+        return found

@@ -32,11 +32,12 @@ from fleet.unitfile import parser
 from fleet.updates._newer_settings import listed, service_of
 from fleet.updates.fitness import fitness, regression
 from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
+from kernel.errors import Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..session import ClientSession
-from ._downgrade import Downgrade
+from ._downgrade import Downgrade, Vanished
 from .package import describe
 from .ssh_install import AddError
 from .trial import FREE_BYTES_MIN, START_S, Installation, Progress, Trial, release_of
@@ -403,6 +404,9 @@ class Upgrade:
             try:
                 return self._session.try_fetch(query, ANSWER_S)
             except _NO_ANSWER as error:
+                is_missing = isinstance(error, RemoteError) and error.code == Missing.code
+                if time.monotonic() > until and is_missing:
+                    raise Vanished(str(error)) from None
                 if time.monotonic() > until:
                     raise AddError(f"the cluster does not answer {query.command.verb}: {error}") from None
             time.sleep(AGAIN_S)

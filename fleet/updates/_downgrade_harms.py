@@ -5,13 +5,15 @@ Each text is the end of a sentence whose subject is that version.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 
 from .._graph import reachable
 from ..unitfile import parser
 from ..unitfile._relations import RESTART_WITH, SERVES_WITHOUT, START_ORDER
 from ..unitfile.container._store_access import wants_listener
+from ..unitfile.first_versions import newer_route_options
+from ..unitfile.syntax import Setting
 from ._newer_settings import listed, service_of
 
 #: The first version that answers a container's requests for the store's members and status.
@@ -27,21 +29,50 @@ def has_store_inside(unit: str, text: str) -> bool:
     return False
 
 
-def depending_on(harmed: Collection[str], files: Iterable[tuple[str, str]]) -> list[str]:
-    """Return the other services that need a harmed one, directly or through others.  ``files`` are units and texts."""
+def started_by(unit: str, text: str) -> str:
+    """Return the service that a timer starts, or an empty string for any other unit."""
+    with suppress(ValueError):  # Only the hosts' version reads it.
+        return service_of(parser.load_timer(unit, text).unit) if unit.endswith(".timer") else ""
+    return ""
+
+
+def depending_on(harmed: Collection[str], files: Sequence[tuple[str, str]]) -> list[str]:
+    """Return the other services that need a harmed one, directly or through others.  ``files`` are units and texts.
+
+    A job is left out unless a timer starts it, because it would run again if it were stopped and started.
+    """
     origin = ""  # It leads to all harmed services, so that one search is enough.
     needed_by = {origin: set(map(service_of, harmed))}
+    jobs = set[str]()
     for unit, text in files:
-        for needed in _needs_of(unit, text):
+        try:
+            spec = parser.load(unit, text)[0]
+        except ValueError:  # It is a timer, or only the hosts' version reads it.
+            continue
+        if spec.type == "oneshot":
+            jobs.add(service_of(unit))
+        needs = {other for key in _NEEDS for other in spec.related.get(key, ())}
+        for needed in needs.difference(spec.related.get(SERVES_WITHOUT, ())):
             needed_by.setdefault(service_of(needed), set()).add(service_of(unit))
-    return sorted(reachable(origin, lambda service: needed_by.get(service, ())) - needed_by[origin])
+    unscheduled = jobs - {started_by(unit, text) for unit, text in files}
+    return sorted(reachable(origin, lambda service: needed_by.get(service, ())) - needed_by[origin] - unscheduled)
 
 
-def _needs_of(unit: str, text: str) -> set[str]:
-    with suppress(ValueError):  # It is a timer, or only the hosts' version reads it.
-        related = parser.load(unit, text)[0].related
-        return {other for key in _NEEDS for other in related.get(key, ())} - set(related.get(SERVES_WITHOUT, ()))
-    return set()
+def refusing_previews(routes: Mapping[str, str], argosy: str) -> str:
+    """Return the warning for routes of previews that this version cannot read, or an empty string.
+
+    ``routes`` has ``SERVICE=ROUTE`` by application.
+    """
+    found = list[str]()
+    for application, route in sorted(routes.items()):
+        setting = Setting("X-Argosy", "Route", route.partition("=")[2], line=0)
+        found += (f"{option} for {application}" for option in sorted(newer_route_options(setting, argosy)))
+    if not found:
+        return ""
+    return (
+        "cannot make previews whose route has newer options; "
+        f"repeat 'argosy app previews NAME --route' without these: {listed(found)}"
+    )
 
 
 def hiding_members(services: Sequence[str]) -> str:

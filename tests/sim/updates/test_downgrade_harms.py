@@ -11,6 +11,7 @@ import pytest
 from actors.local import identity
 from actors.operator.commands.unit import listings
 from cli.provision import upgrade
+from cli.provision._downgrade import Downgrade
 from cli.session import ClientSession
 from fleet.version import NAMED_MAX, VERSION
 
@@ -20,6 +21,7 @@ from ..units.test_kept_data import DATA, Case
 
 CONTAINER = "[Container]\nImage=web:1\n"
 KEYS = "[X-Argosy]\nKeys=/config/ read\n"
+TIMER = "[Timer]\nOnCalendar=daily\n"
 
 
 @pytest.fixture
@@ -90,13 +92,72 @@ def test_the_launched_services_that_depend_on_a_harmed_one_are_named(shell: Shel
         "stopped": "[X-Argosy]\nStartAfter=api.service",
         "tolerant": "[X-Argosy]\nServesWithout=api.service\nStartAfter=api.service",
         "later": "[Unit]\nAfter=db@1.service",
+        "migrate": "Type=oneshot\n[X-Argosy]\nStartRequires=db@.service",
+        "worker": "[X-Argosy]\nStartRequires=migrate.service",
+        "nightly": "Type=oneshot\n[X-Argosy]\nStartRequires=db@.service",
     }
+    submit(shell, {"nightly.timer": TIMER})
     submit(shell, {f"{name}.service": f"{SERVICE}\n{line}\n" for name, line in lines.items()})
-    started = ["db@1", "api", "web@1", "web@2", "sidecar", "tolerant", "later"]
+    started = ["db@1", "api", "web@1", "web@2", "sidecar", "tolerant", "later", "migrate", "worker", "nightly.timer"]
     shell.ask("unit.start", {"units": started, "no_block": True})
     unreadable, dependents = harms(VERSION, "0.10.0")
     assert "Keys= in db@.service" in unreadable
-    assert "depend on" in dependents and dependents.endswith(": api.service, sidecar.service, web@.service")
+    assert dependents.endswith(": api.service, nightly.service, sidecar.service, web@.service, worker.service")
+
+
+def test_a_container_that_may_not_need_the_members_keeps_its_rollback(shell: Shell) -> None:
+    submit(shell, {"db.container": CONTAINER + KEYS, "web.service": f"{SERVICE}\n[X-Argosy]\nStartAfter=db.service\n"})
+    shell.ask("unit.start", {"units": ["db", "web"], "no_block": True})
+    downgrade = Downgrade(ClientSession(timeout=1.0).try_fetch, VERSION, "0.10.0")
+    (harm,) = downgrade.harms()
+    assert "Patroni" in harm and not downgrade.harmed
+
+
+def test_a_container_that_a_timer_starts_is_named(shell: Shell) -> None:
+    submit(shell, {"report.container": CONTAINER + KEYS, "report.timer": TIMER})
+    assert harms(VERSION, "0.9.0") == []
+    shell.ask("unit.start", {"units": ["report.timer"], "no_block": True})
+    (harm,) = harms(VERSION, "0.9.0")
+    assert harm.endswith(": report.service")
+
+
+def test_a_unit_that_is_removed_meanwhile_hides_no_warning(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    submit(shell, {"db.container": CONTAINER + KEYS, "brief.service": SERVICE})
+    shell.ask("unit.start", {"units": ["db"], "no_block": True})
+    relay = shell.relay
+
+    def relay_and_remove(verb, arguments):
+        answer = relay(verb, arguments)
+        if verb == "unit.files":
+            relay("unit.destroy", {"units": ["brief"]})
+        return answer
+
+    monkeypatch.setattr(shell, "relay", relay_and_remove)
+    (harm,) = harms(VERSION, "0.10.0")
+    assert harm.endswith(": db.service")
+
+
+def test_a_check_that_fails_hides_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
+    with open_shell(2) as shell:
+        shell.world.run(2)
+        submit(shell, {"plain.service": SERVICE})
+        shell.ok("cluster", "voters", "--demote", "m2")
+        until(shell, lambda: shell.ask("cluster.voters", {})["standby"] == ["m2"])
+        monkeypatch.setattr(listings, "LISTED_MAX", 0)
+        vote, failure = harms(VERSION, "0.10.0")
+        assert "a vote" in vote and "could not be listed" in failure
+
+
+def test_the_route_of_previews_is_named_although_none_runs() -> None:
+    with open_site() as shell:
+        Case(shell)
+        route = "db=*.example.net,port=80,allow=10.0.0.0/8"
+        shell.ok("app", "previews", "shop", "--route", f"{route},hold=1min")
+        (harm,) = harms(VERSION, "0.10.0")
+        assert "'argosy app previews NAME --route'" in harm and harm.endswith(": hold for shop")
+        shell.ok("app", "previews", "shop", "--route", route)
+        assert harms(VERSION, "0.10.0") == []
 
 
 @pytest.mark.parametrize("shell", ["0.10.0"], indirect=True)

@@ -12,8 +12,10 @@ import pytest
 from actors.operator._state import _downgrade_harms
 from actors.replica.messages import Propose
 from brain import commands
+from fleet.apps.clones.records import PREVIEWS, PreviewSettings
 from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
 from fleet.records import key_of
+from fleet.version import NAMED_MAX
 from kernel.sim import Faults, World
 
 from ..shell import in_front_of
@@ -168,6 +170,23 @@ def test_it_names_the_containers_that_would_lose_the_members_and_a_standby_that_
     site.ask("cluster.voters", size=1)
     assert "standby" not in site.roll_back("m1", 1)
     site.roll_back("m1 --force")
+
+
+def test_it_names_scheduled_containers_previews_and_every_unreadable_service(updated) -> None:
+    site = updated(argosy="0.10.0")
+    files = {f"s{number}.container": f"{WEB}[X-Argosy]\nKeys=jobs/ read\n" for number in range(3 * NAMED_MAX)}
+    files["report.container"] = f"{WEB}[X-Argosy]\nKeys=/config/ read\n"
+    files["report.timer"] = "[Timer]\nOnCalendar=daily\n"
+    site.ask("unit.submit", files=[{"name": name, "content": content} for name, content in files.items()])
+    site.ask("unit.start", units=["report.timer"], no_block=True)
+    settings = PreviewSettings("web=*.example.net,allow=10.0.0.0/8,hold=1min")
+    site.fleet.leader().host.raft.ask(
+        Propose(commands.put(key_of(PREVIEWS, "blog"), settings.dump()), 5.0), block=False
+    )
+    site.world.run(3)
+    refusal = site.roll_back("m1", 1)
+    assert "the members: report.service;" in refusal and "hold for blog" in refusal
+    assert refusal.count("Keys= in s") == 3 * NAMED_MAX
 
 
 def test_it_names_an_unfinished_restore_in_place(updated, monkeypatch) -> None:

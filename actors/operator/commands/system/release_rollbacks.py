@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from fleet.records import UPDATES, UpdateStatus
+from fleet.updates._newer_settings import LISTED_MAX
 from fleet.version import NAMED_MAX, ROLLS_BACK_SYSTEMS, sort_key
 from kernel.boot_record import Rollback
 from kernel.errors import BadRequest, Failed, Missing
@@ -87,7 +88,7 @@ async def _check(call: Call, machines: list[str], is_forced: bool) -> dict[str, 
             continue
         previous = msgspec.convert(answer, PreviousSystem)
         if previous.argosy not in unreadable:
-            unreadable[previous.argosy] = await unreadable_records(call.actor, previous.argosy)
+            unreadable[previous.argosy] = await unreadable_records(call.actor, previous.argosy, LISTED_MAX)
         problems += [(machine, reason) for reason in (*previous.objections, *unreadable[previous.argosy])]
         versions[machine] = previous.version
         if previous.argosy:
