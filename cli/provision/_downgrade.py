@@ -147,8 +147,8 @@ class Downgrade:
         """Name the services that need those of the earlier checks. They stay outside ``harmed``, and so are judged."""
         if self.harmed and (services := depending_on(self.harmed, self._launched_files())):
             yield (
-                "further services depend on those, and a machine rolls back if one of them becomes unhealthy; "
-                f"remove the causes above, or stop these first: {listed(services)}"
+                "further services depend on those, and may fail with them; remove the causes above, "
+                f"or first stop these, and their timers if they have any: {listed(services)}"
             )
 
     def _in_further_subnets(self) -> list[str]:
@@ -188,11 +188,15 @@ class Downgrade:
 
     @cached_property
     def _files(self) -> list[tuple[FileRow, str]]:
-        """The stored files with their texts. Of a template's instances, one stands for all that are alike."""
-        rows = self._fetch(unit_verbs.FILES.query())
-        distinct = {(service_of(row.unit), row.hash, row.desired): row for row in rows}
+        """The stored files with their texts. Of a service's instances, one stands for all that are alike."""
+        alike: dict[tuple[str, str, Desired], list[FileRow]] = {}
+        for row in self._fetch(unit_verbs.FILES.query()):
+            name = row.unit if row.unit.endswith(".timer") else service_of(row.unit)  # Each may start another job.
+            alike.setdefault((name, row.hash, row.desired), []).append(row)
         found = []
-        for row in distinct.values():
-            with suppress(Vanished):
-                found.append((row, self._fetch(unit_verbs.CAT.query(unit=row.unit))))
+        for rows in alike.values():
+            for row in rows:
+                with suppress(Vanished):
+                    found.append((row, self._fetch(unit_verbs.CAT.query(unit=row.unit))))
+                    break
         return found

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -159,7 +160,8 @@ class Upgrade:
             yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
         if downgrades:
             present, wanted = zip(*downgrades, strict=True)
-            downgrade = Downgrade(self._fetch, max(present, key=sort_key), min(wanted, key=sort_key))
+            fetch = partial(self._fetch, until=time.monotonic() + CHECK_S)
+            downgrade = Downgrade(fetch, max(present, key=sort_key), min(wanted, key=sort_key))
             yield from downgrade.harms()
             if self._accepts_problems:
                 self._excused = downgrade.harmed
@@ -397,9 +399,13 @@ class Upgrade:
     def _holders(self) -> list[tuple[str, HolderStatus]]:
         return [(lock.group, one) for lock in self._fetch(lock_verbs.STATUS.query()) for one in lock.holders]
 
-    def _fetch(self, query: Query[_Answer]) -> _Answer:
-        """Repeat a command that fails: the host that answers may be the one that restarts."""
-        until = time.monotonic() + CHECK_S
+    def _fetch(self, query: Query[_Answer], until: float | None = None) -> _Answer:
+        """Repeat a command that fails: the host that answers may be the one that restarts.
+
+        With ``until``, a monotonic time, several commands share one limit for their retries.
+        """
+        if until is None:
+            until = time.monotonic() + CHECK_S
         while True:
             try:
                 return self._session.try_fetch(query, ANSWER_S)

@@ -13,6 +13,7 @@ from ..unitfile import parser
 from ..unitfile._relations import RESTART_WITH, SERVES_WITHOUT, START_ORDER
 from ..unitfile.container._store_access import wants_listener
 from ..unitfile.first_versions import newer_route_options
+from ..unitfile.quoting import quoted
 from ..unitfile.syntax import Setting
 from ._newer_settings import listed, service_of
 
@@ -41,21 +42,22 @@ def depending_on(harmed: Collection[str], files: Sequence[tuple[str, str]]) -> l
 
     A job is left out unless a timer starts it, because it would run again if it were stopped and started.
     """
-    origin = ""  # It leads to all harmed services, so that one search is enough.
-    needed_by = {origin: set(map(service_of, harmed))}
+    needed_by: dict[str, set[str]] = {}
     jobs = set[str]()
     for unit, text in files:
         try:
             spec = parser.load(unit, text)[0]
         except ValueError:  # It is a timer, or only the hosts' version reads it.
             continue
-        if spec.type == "oneshot":
+        if spec.type == "oneshot" and not spec.exec_stop:
             jobs.add(service_of(unit))
         needs = {other for key in _NEEDS for other in spec.related.get(key, ())}
         for needed in needs.difference(spec.related.get(SERVES_WITHOUT, ())):
             needed_by.setdefault(service_of(needed), set()).add(service_of(unit))
     unscheduled = jobs - {started_by(unit, text) for unit, text in files}
-    return sorted(reachable(origin, lambda service: needed_by.get(service, ())) - needed_by[origin] - unscheduled)
+    origin = ""  # It stands for all harmed services, so that one search is enough.
+    needed_by[origin] = {other for service in set(map(service_of, harmed)) for other in needed_by.get(service, ())}
+    return sorted(reachable(origin, lambda service: needed_by.get(service, ())).difference(harmed, unscheduled))
 
 
 def refusing_previews(routes: Mapping[str, str], argosy: str) -> str:
@@ -65,7 +67,7 @@ def refusing_previews(routes: Mapping[str, str], argosy: str) -> str:
     """
     found = list[str]()
     for application, route in sorted(routes.items()):
-        setting = Setting("X-Argosy", "Route", route.partition("=")[2], line=0)
+        setting = Setting("X-Argosy", "Route", quoted(route.partition("=")[2]), line=0)
         found += (f"{option} for {application}" for option in sorted(newer_route_options(setting, argosy)))
     if not found:
         return ""

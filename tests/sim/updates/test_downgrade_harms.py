@@ -13,6 +13,7 @@ from actors.operator.commands.unit import listings
 from cli.provision import upgrade
 from cli.provision._downgrade import Downgrade
 from cli.session import ClientSession
+from fleet.updates._downgrade_harms import depending_on
 from fleet.version import NAMED_MAX, VERSION
 
 from ..files.site import open_site, until
@@ -93,16 +94,44 @@ def test_the_launched_services_that_depend_on_a_harmed_one_are_named(shell: Shel
         "tolerant": "[X-Argosy]\nServesWithout=api.service\nStartAfter=api.service",
         "later": "[Unit]\nAfter=db@1.service",
         "migrate": "Type=oneshot\n[X-Argosy]\nStartRequires=db@.service",
+        "stack": "Type=oneshot\nRemainAfterExit=yes\nExecStop=/bin/true\n[Unit]\nBindsTo=db@1.service",
         "worker": "[X-Argosy]\nStartRequires=migrate.service",
         "nightly": "Type=oneshot\n[X-Argosy]\nStartRequires=db@.service",
     }
     submit(shell, {"nightly.timer": TIMER})
     submit(shell, {f"{name}.service": f"{SERVICE}\n{line}\n" for name, line in lines.items()})
-    started = ["db@1", "api", "web@1", "web@2", "sidecar", "tolerant", "later", "migrate", "worker", "nightly.timer"]
+    started = [
+        "db@1",
+        "api",
+        "web@1",
+        "web@2",
+        "sidecar",
+        "tolerant",
+        "later",
+        "migrate",
+        "stack",
+        "worker",
+        "nightly.timer",
+    ]
     shell.ask("unit.start", {"units": started, "no_block": True})
     unreadable, dependents = harms(VERSION, "0.10.0")
     assert "Keys= in db@.service" in unreadable
-    assert dependents.endswith(": api.service, nightly.service, sidecar.service, web@.service, worker.service")
+    named = "api.service, nightly.service, sidecar.service, stack.service, web@.service, worker.service"
+    assert dependents.endswith(f": {named}")
+    assert "rolls back" not in dependents, "a machine whose turn is over is not judged again"
+
+
+def test_a_harmed_instance_does_not_hide_that_the_others_depend_on_a_harmed_service() -> None:
+    files = [("web@1.service", f"{SERVICE}\n[X-Argosy]\nStartAfter=db.service\n"), ("api@1.service", SERVICE)]
+    assert depending_on({"db.service", "web@2.service", "api@2.service"}, files) == ["web@.service"]
+
+
+def test_each_instance_of_a_timer_has_its_job_named(shell: Shell) -> None:
+    jobs = dict.fromkeys(("job-a.container", "job-b.container"), CONTAINER + KEYS)
+    submit(shell, {**jobs, "each@.timer": f"{TIMER}Unit=job-%i.service\n"})
+    shell.ask("unit.start", {"units": ["each@a.timer", "each@b.timer"], "no_block": True})
+    (harm,) = harms(VERSION, "0.9.0")
+    assert harm.endswith(": job-a.service, job-b.service")
 
 
 def test_a_container_that_may_not_need_the_members_keeps_its_rollback(shell: Shell) -> None:
@@ -121,20 +150,35 @@ def test_a_container_that_a_timer_starts_is_named(shell: Shell) -> None:
     assert harm.endswith(": report.service")
 
 
-def test_a_unit_that_is_removed_meanwhile_hides_no_warning(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    submit(shell, {"db.container": CONTAINER + KEYS, "brief.service": SERVICE})
-    shell.ask("unit.start", {"units": ["db"], "no_block": True})
+@pytest.mark.parametrize("removed", ["brief", "db@1", "db@2"])
+def test_a_unit_that_is_removed_meanwhile_hides_no_warning(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch, removed: str
+) -> None:
+    submit(shell, {"db@.container": CONTAINER + KEYS, "brief.service": SERVICE})
+    shell.ask("unit.start", {"units": ["db@1", "db@2"], "no_block": True})
     relay = shell.relay
 
     def relay_and_remove(verb, arguments):
         answer = relay(verb, arguments)
         if verb == "unit.files":
-            relay("unit.destroy", {"units": ["brief"]})
+            relay("unit.destroy", {"units": [removed]})
         return answer
 
     monkeypatch.setattr(shell, "relay", relay_and_remove)
     (harm,) = harms(VERSION, "0.10.0")
-    assert harm.endswith(": db.service")
+    assert harm.endswith(": db@.service")
+
+
+def test_all_checks_share_one_time_for_retries(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    submit(shell, {"plain.service": SERVICE})
+    slept = []
+    monkeypatch.setattr(upgrade, "time", Mock(monotonic=lambda: sum(slept), sleep=slept.append))
+    monkeypatch.setattr(upgrade, "CHECK_S", 4 * upgrade.AGAIN_S)
+    monkeypatch.setattr(listings, "LISTED_MAX", 0)
+    relay = shell.relay
+    monkeypatch.setattr(shell, "relay", lambda verb, given: relay(verb, {"limit": "x"} if verb == "kv.ls" else given))
+    (harm,) = harms(VERSION, "0.9.0")
+    assert "could not be listed" in harm and upgrade.CHECK_S <= sum(slept) < 2 * upgrade.CHECK_S
 
 
 def test_a_check_that_fails_hides_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -152,7 +196,7 @@ def test_a_check_that_fails_hides_no_other(monkeypatch: pytest.MonkeyPatch) -> N
 def test_the_route_of_previews_is_named_although_none_runs() -> None:
     with open_site() as shell:
         Case(shell)
-        route = "db=*.example.net,port=80,allow=10.0.0.0/8"
+        route = "db=*.example.net,port=80,allow=10.0.0.0/8,header=x-notice:Don't share this"
         shell.ok("app", "previews", "shop", "--route", f"{route},hold=1min")
         (harm,) = harms(VERSION, "0.10.0")
         assert "'argosy app previews NAME --route'" in harm and harm.endswith(": hold for shop")

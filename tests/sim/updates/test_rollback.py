@@ -173,7 +173,7 @@ def test_it_names_the_containers_that_would_lose_the_members_and_a_standby_that_
 
 
 def test_it_names_scheduled_containers_previews_and_every_unreadable_service(updated) -> None:
-    site = updated(argosy="0.10.0")
+    site = updated(argosy="0.10.0", size=2)
     files = {f"s{number}.container": f"{WEB}[X-Argosy]\nKeys=jobs/ read\n" for number in range(3 * NAMED_MAX)}
     files["report.container"] = f"{WEB}[X-Argosy]\nKeys=/config/ read\n"
     files["report.timer"] = "[Timer]\nOnCalendar=daily\n"
@@ -184,7 +184,7 @@ def test_it_names_scheduled_containers_previews_and_every_unreadable_service(upd
         Propose(commands.put(key_of(PREVIEWS, "blog"), settings.dump()), 5.0), block=False
     )
     site.world.run(3)
-    refusal = site.roll_back("m1", 1)
+    refusal = site.roll_back("--all", 1)
     assert "the members: report.service;" in refusal and "hold for blog" in refusal
     assert refusal.count("Keys= in s") == 3 * NAMED_MAX
 

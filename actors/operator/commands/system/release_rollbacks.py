@@ -80,19 +80,18 @@ async def _check(call: Call, machines: list[str], is_forced: bool) -> dict[str, 
     alive = list(filter(call.fleet.is_alive, machines))
     answers = await call.on_all([(machine, PREVIOUS_SYSTEM_HERE(force=is_forced)) for machine in alive], _ANSWER_S)
     versions = {}
-    unreadable: dict[str, list[str]] = {}
     returning: dict[str, str] = {}  # For each version of Argosy, the first machine that returns to it.
     for machine, answer in zip(alive, answers, strict=True):
         if isinstance(answer, Exception):
             problems.append((machine, f"it could not be examined: {answer}"))
             continue
         previous = msgspec.convert(answer, PreviousSystem)
-        if previous.argosy not in unreadable:
-            unreadable[previous.argosy] = await unreadable_records(call.actor, previous.argosy, LISTED_MAX)
-        problems += [(machine, reason) for reason in (*previous.objections, *unreadable[previous.argosy])]
+        problems += [(machine, reason) for reason in previous.objections]
         versions[machine] = previous.version
-        if previous.argosy:
-            returning.setdefault(previous.argosy, machine)
+        if previous.argosy and previous.argosy not in returning:
+            returning[previous.argosy] = machine
+            unreadable = await unreadable_records(call.actor, previous.argosy, LISTED_MAX)
+            problems += [(machine, reason) for reason in unreadable]
     if returning and not is_forced:
         oldest = min(returning, key=sort_key)
         risks = [f"its previous system {harm}; accept that with --force" async for harm in harms_of(call, oldest)]
