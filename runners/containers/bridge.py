@@ -30,6 +30,7 @@ from ..network.firewall import transactions
 from ..network.links import mark_ports, marked_address
 from ..network.programs import run_program
 from ..network.sealed_namespace import SealedNamespace
+from ..network.worker import with_network_errors
 from .engine_calls import EngineCalls
 
 _PORT = re.compile(r"veth[0-9a-z]+")
@@ -86,9 +87,9 @@ class MachineBridge(Bridge):
     async def _in_turn(self, lock: asyncio.Lock, work: Callable[[], None], done: Done) -> None:
         try:
             async with lock:
-                await self._calls.stream(work)
-        except (OSError, NetworkError) as error:
-            done(None, NetworkError(str(error)))
+                await self._calls.stream(partial(with_network_errors, work))
+        except NetworkError as error:
+            done(None, error)
         else:
             done("", None)
 
@@ -120,7 +121,7 @@ class MachineBridge(Bridge):
             with suppress(NetworkError):  # A container has ended already.
                 mark_ports({port: bound[port] for port in new})
 
-        job = self._calls.stream(work)
+        job = self._calls.stream(partial(with_network_errors, work))
         try:
             await asyncio.shield(job)
         except asyncio.CancelledError:
@@ -137,7 +138,8 @@ class MachineBridge(Bridge):
 
 def _read_ports() -> dict[str, str]:
     """Return the ports of containers, each with the address in its mark.  A marked one may have lost its bridge."""
-    listed = json.loads(run_program(("ip", "-json", "link", "show", "type", "veth")))
+    # With "type veth", ip prints an empty row for each link until the first container has loaded that module.
+    listed = json.loads(run_program(("ip", "-json", "link", "show")))
     return {
         link["ifname"]: marked_address(link)
         for link in listed

@@ -16,6 +16,20 @@ logger = logging.getLogger("argosy.network")
 T = TypeVar("T")
 
 
+def with_network_errors(work: Callable[[], T]) -> T:
+    """Do the work, and raise each of its errors as a :class:`NetworkError`.  A defect is also reported."""
+    try:
+        return work()
+    except ProgramFailed as error:
+        raise ProgramFailed(str(error)) from None
+    except (NetworkError, OSError) as error:
+        raise NetworkError(str(error)) from None
+    except Exception as error:  # such as a program's output in an unknown form: the units must keep their host
+        logger.warning("the machine's network could not be read or changed")
+        report_port_defect(error, "the work on the machine's network")
+        raise NetworkError(f"unexpected {type(error).__name__}; the host's log has more") from None
+
+
 class Worker:
     """Begins work in the order in which it was requested; a thread starts only when it is needed."""
 
@@ -27,15 +41,9 @@ class Worker:
 
         def run() -> None:
             try:
-                result = work()
-            except ProgramFailed as error:
-                done(None, ProgramFailed(str(error)))
-            except (NetworkError, OSError) as error:
-                done(None, NetworkError(str(error)))
-            except Exception as error:  # such as a program's output in an unknown form: the units must keep their host
-                logger.warning("the machine's network could not be read or changed")
-                report_port_defect(error, "the work on the machine's network")
-                done(None, NetworkError(f"unexpected {type(error).__name__}; the host's log has more"))
+                result = with_network_errors(work)
+            except NetworkError as error:
+                done(None, error)
             else:
                 done(result, None)
 

@@ -61,6 +61,8 @@ def test_the_rollout_names_what_it_erases_and_keeps_the_volume(server: Server, s
 def test_the_new_system_has_its_added_files_and_no_failed_service(server: Server) -> None:
     assert server.machine.ssh("cat /opt/picture/api.py") == (PICTURE / "api.py").read_text()
     assert server.machine.ssh("systemctl --failed --no-legend") == ""
+    log = server.machine.ssh("sudo journalctl --boot --unit argosy --output cat")
+    assert " is up: " in log and "Traceback" not in log, log
 
 
 def test_it_gets_a_host_path_and_a_backup_without_a_warning(server: Server) -> None:
