@@ -41,6 +41,7 @@ from fleet.workloads import (
 )
 from kernel.weak import weakly
 
+from .._defects import report_port_defect
 from ..container_guard import RECORD_FILE
 from ..images.pull import Cancelled, PullFailed
 from ..machine.processes import descendants, send_signal, visible_start
@@ -361,6 +362,7 @@ class ContainerHandle(Handle):
     def _done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
+            report_port_defect(error, "the handle of a container")
             self._lose(f"{type(error).__name__}: {error}", gone=False)
 
     def _report(self, event: Event) -> None:

@@ -2,12 +2,15 @@
 
 import asyncio
 from concurrent.futures import Future
+from unittest.mock import Mock
 
 import pytest
 
 from fleet.network.port import NetworkError
 from fleet.workloads import Probe
 from runners._defects import port_defect_metrics
+from runners.containers.engine import Refused
+from runners.containers.handle import ContainerHandle
 from runners.network.worker import Worker
 from runners.units.probes import Prober
 
@@ -56,3 +59,12 @@ def test_a_defect_in_a_change_of_the_network_is_counted_and_logged_without_its_d
     assert counted() == before + 1
     assert "KeyError" in caplog.text
     assert secret not in caplog.text
+
+
+@pytest.mark.parametrize(("error", "defects"), [(KeyError(DEFECT), 1), (Refused("no such image", 404), 0)])
+def test_a_defect_that_loses_the_handle_of_a_container_is_counted(error, defects):
+    handle = Mock()
+    before = counted()
+    ContainerHandle._done(handle, Mock(cancelled=lambda: False, exception=lambda: error))
+    handle._lose.assert_called_once()
+    assert counted() == before + defects
