@@ -119,15 +119,15 @@ def test_start_refuses_an_invalid_setup(cluster: Cluster, tmp_path: Path) -> Non
     data = str(tmp_path / "data")
     done = start(tmp_path, "--name", "x", "--data-dir", data, "--transport", cluster.transport(1), "--bootstrap")
     assert done.returncode == 1
-    assert f"--transport {cluster.transport(1)}" in done.stderr
+    assert f"--transport: cannot listen on {cluster.transport(1)}: Address already in use" in done.stderr
     done = start(tmp_path, "--name", "x", "--data-dir", data, "--client", "0.0.0.0:4999", "--transport", "127.0.0.1:0")
     assert done.returncode == 2
-    done = start(
-        tmp_path, "--name", "x", "--data-dir", data, "--client", "0.0.0.0:4999", "--transport", "127.0.0.1:7999"
-    )
+    exposed = ("--client", "0.0.0.0:4999", "--transport", "127.0.0.1:7999")
+    done = start(tmp_path, "--name", "x", "--data-dir", data, *exposed, "--bootstrap")
     assert done.returncode == 1
     assert "--insecure" in done.stderr
-    done = start(tmp_path, "--name", "x", "--data-dir", str(tmp_path / "new"))
+    # Neither refused start has founded a cluster in this directory.
+    done = start(tmp_path, "--name", "x", "--data-dir", data)
     assert done.returncode == 1
     assert "--bootstrap founds one, --join" in done.stderr
 
