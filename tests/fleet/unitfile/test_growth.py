@@ -5,9 +5,11 @@ The keys that hold lists are found by trying each key of the tables, so a new on
 
 from __future__ import annotations
 
+import fnmatch
 import itertools
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, fields, is_dataclass
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -52,8 +54,10 @@ FORMS = (
     "fd00::{}",
     "2100-01-01 00:00:00.{}",
 )
-#: Numbers that no earlier entry had, so that no cache hides work; they are valid ports of equal length.
+#: Numbers that no recent entry had, so that no small cache hides work; they are valid ports of equal length.
 _NUMBERS = itertools.cycle(range(2000, 9999))
+#: These caches still hold an entry when its number comes again.
+_LARGE_CACHES = (fnmatch._compile_pattern, names._parse)
 
 
 @dataclass(frozen=True)
@@ -148,6 +152,13 @@ def handle(unit: str, text: str) -> None:
     placement.choose(spec, state)
 
 
+def prepare_handling(one: ListKey, per_line: int, count: int) -> Callable[[], None]:
+    """Return the handling of a file whose entries are in no cache."""
+    for cache in _LARGE_CACHES:
+        cache.cache_clear()
+    return partial(handle, one.unit, one.text(count, per_line))
+
+
 def is_accepted(unit: str, text: str) -> bool:
     return not parser.verify(unit, text)[0]
 
@@ -180,12 +191,7 @@ def test_ten_times_the_entries_cost_ten_times_the_work(section: str, list_keys: 
             per_line = 1
         while size > 1 and not is_accepted(one.unit, one.text(10 * size, per_line)):
             size //= 2  # the key has a lower limit of its own
-
-        def prepare(count: int) -> Callable[[], None]:
-            text = one.text(count, per_line)
-            return lambda: handle(one.unit, text)
-
-        assert growth(prepare, size) < TOLERANCE, one
+        assert growth(partial(prepare_handling, one, per_line), size) < TOLERANCE, one
 
     found = [one for one in list_keys if one.section == section]
     assert found
@@ -198,7 +204,8 @@ def test_every_list_has_a_limit(list_keys: ListKeys) -> None:
     for one in list_keys:
         newer = "[Unit]\nCollectMode=inactive\n" * (one.key == "Environment")  # files of 0.2.0 may have more
         [problem] = parser.verify(one.unit, one.text(limits.ENTRIES_MAX + 1) + newer)[0]
-        assert (problem.key, problem.text.partition(":")[0]) == (one.key, "entries_max")
+        limit = "keys_max" if one.key == "Keys" else "entries_max"
+        assert (problem.key, problem.text.partition(":")[0]) == (one.key, limit)
 
 
 def many_names(count: int) -> str:
