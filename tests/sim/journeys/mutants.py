@@ -86,7 +86,7 @@ MUTANTS = {
     "restore_drops_stored_routes": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("route"), Rule.PROTECTION, 30),
     "restore_drops_omissions": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("omission"), Rule.SERVICES, 30),
     "rebuild_drops_choices": Mutant(
-        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 20
+        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 60
     ),
     "rebuild_drops_window": Mutant(
         "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 46
