@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from .records import MachineRecord
 
 #: The package's version, stored in each machine's record.  Operators name system releases independently.
-VERSION = "0.11.0"
+VERSION = "0.12.0"
 #: The version of machines whose records have none.
 UNNAMED = "0.1.0"
 #: The most machines that a refusal names.

@@ -13,8 +13,10 @@ import pytest
 from .host_logs import HOST_LOGS
 from .test_tidy import ROOT
 
-#: The commit of the previous release, 0.10.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
-PREVIOUS = FORMAT_0_10 = "fb31b9d6acce50e54fbdcffadf38357aefea2b54"
+#: The commit of the previous release, 0.11.0.  At each release, put the one before it here (``git rev-parse TAG^{commit}``).
+PREVIOUS = FORMAT_0_11 = "400f250f74d087dd48d0fbaf00f57a9dd4b52841"
+#: Release 0.10.0.
+FORMAT_0_10 = "fb31b9d6acce50e54fbdcffadf38357aefea2b54"
 #: Release 0.9.0.
 FORMAT_0_9 = "478cb76dfd0877a6eebf93a6c0bfe57f49c19175"
 #: Release 0.8.0.

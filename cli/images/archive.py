@@ -13,12 +13,12 @@ import tarfile
 import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping
+from compression import zstd
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, TypeVar, cast
 
 import msgspec
-import zstandard
 from msgspec import Struct
 
 from fleet.images import manifest, names
@@ -31,7 +31,7 @@ _GZIP = b"\x1f\x8b"
 _ZSTD = b"\x28\xb5\x2f\xfd"
 _READ_BYTES = 1024 * 1024
 #: What reading a damaged archive raises.
-DAMAGE = (OSError, EOFError, tarfile.TarError, zlib.error, zstandard.ZstdError, RecursionError)
+DAMAGE = (OSError, EOFError, tarfile.TarError, zlib.error, zstd.ZstdError, RecursionError)
 
 
 class _Entry(Struct, rename="pascal"):
@@ -96,7 +96,7 @@ def _uncompressed(file: IO[bytes]) -> IO[bytes]:
     start = file.read(len(_ZSTD))
     file.seek(0)
     if start == _ZSTD:
-        return zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True)
+        return cast("IO[bytes]", zstd.ZstdFile(file))
     return cast("IO[bytes]", gzip.GzipFile(fileobj=file)) if start.startswith(_GZIP) else file
 
 

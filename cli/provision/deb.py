@@ -7,6 +7,7 @@ import lzma
 import tarfile
 import time
 from collections.abc import Mapping
+from compression import zstd
 from dataclasses import dataclass
 from email import message_from_bytes
 from pathlib import Path, PurePosixPath
@@ -45,15 +46,11 @@ def pack(control: Tree, data: Tree) -> bytes:
 
 
 def _pack_tar(files: Tree) -> bytes:
-    import zstandard
-
     folders = {str(parent) for name in files for parent in PurePosixPath(name).parents} - {"."}
     packed = io.BytesIO()
     now = int(time.time())
-    with (
-        zstandard.ZstdCompressor(_LEVEL, write_checksum=True).stream_writer(packed, closefd=False) as stream,
-        tarfile.open(fileobj=stream, mode="w|", format=tarfile.GNU_FORMAT) as archive,
-    ):
+    options = {zstd.CompressionParameter.compression_level: _LEVEL, zstd.CompressionParameter.checksum_flag: 1}
+    with tarfile.open(fileobj=packed, mode="w:zst", options=options, format=tarfile.GNU_FORMAT) as archive:
         for name in ["", *sorted(folders), *sorted(files, key=lambda name: (bool(files[name].link), name))]:
             entry = tarfile.TarInfo(f"./{name}")
             file = files.get(name, File(mode=0o755))
@@ -64,15 +61,8 @@ def _pack_tar(files: Tree) -> bytes:
     return packed.getvalue()
 
 
-def unpack_tar(name: str, content: bytes) -> Tree:
-    """The files of a tar archive, whose name tells how it is compressed."""
-    if name.endswith(".zst"):
-        import zstandard
-
-        try:
-            content = zstandard.ZstdDecompressor().stream_reader(content).readall()
-        except zstandard.ZstdError as error:
-            raise tarfile.ReadError(str(error)) from None
+def unpack_tar(content: bytes) -> Tree:
+    """The files of a tar archive, which may be compressed."""
     files = {}
     with tarfile.open(fileobj=io.BytesIO(content)) as archive:
         for entry in archive:
@@ -88,10 +78,10 @@ def unpack(path: Path, part: str) -> Tree:
     try:
         members = _members(path.read_bytes())
         (name,) = (name for name in members if name.startswith(f"{part}.tar"))
-        return unpack_tar(name, members[name])
+        return unpack_tar(members[name])
     except OSError as error:
         raise PackageError(f"{path} cannot be read: {error.strerror or error}") from None
-    except (ValueError, EOFError, tarfile.TarError, lzma.LZMAError):
+    except (ValueError, EOFError, tarfile.TarError, lzma.LZMAError, zstd.ZstdError):
         raise PackageError(f"{path} is not a complete Debian package") from None
 
 

@@ -16,8 +16,8 @@ from .deb import File, PackageError, Tree, unpack_tar
 
 HOME = "/opt/argosy"
 #: The version of Python on every machine, and its mark in the names of byte code and compiled modules.
-PYTHON = "3.11"
-TAG = "cpython-311"
+PYTHON = "3.15"
+TAG = "cpython-315"
 SITE = f"lib/python{PYTHON}/site-packages"
 #: Of conda's packages, a host needs the interpreter, its modules and shared libraries.
 _NEEDED = re.compile(rf"bin/python{PYTHON}$|lib/python{PYTHON}/|lib/[^/]+\.so\.|lib/ossl-modules/|ssl/openssl\.cnf$")
@@ -28,7 +28,7 @@ _UNUSED = re.compile(
 )
 #: Of plotly, the console needs only plotly.js.
 _UNUSED_IN_WHEELS = re.compile(
-    r"[^/]+\.data/|_plotly_utils/|plotly/(?!__init__\.py$|package_data/plotly\.min\.js$)|zstandard/_cffi"
+    r"[^/]+\.data/|_plotly_utils/|plotly/(?!__init__\.py$|package_data/plotly\.min\.js$)"
 )
 #: Python trusts the machine's authorities, follows its time zones, and ignores the packages of users.
 ADDITIONS: Tree = {
@@ -47,7 +47,7 @@ def conda_files(path: Path) -> Tree:
     with zipfile.ZipFile(path) as archive:
         for name in archive.namelist():
             if name.endswith(".tar.zst"):
-                files |= unpack_tar(name, archive.read(name))
+                files |= unpack_tar(archive.read(name))
     kept = {name: file for name, file in files.items() if _NEEDED.match(name) and not _UNUSED.search(name)}
     for entry in json.loads(files["info/paths.json"].content)["paths"]:
         if (file := kept.get(entry["_path"])) and (prefix := entry.get("prefix_placeholder")):

@@ -117,7 +117,7 @@ class Resources:
     cpu_quota: float = math.inf  # processors: 0.2 is a fifth of one
     cpu_weight: int = 0  # 1 to 10000; 0 is the kernel's default
     tasks_max: float = math.inf
-    #: systemd's name of a limit -> (soft, hard), as setrlimit(2) takes them; infinity is -1
+    #: systemd's name of a limit -> (soft, hard); infinity is -1
     limits: dict[str, tuple[int, int]] = field(default_factory=dict)
 
     @property

@@ -109,6 +109,7 @@ def find_user(command: dict) -> tuple[int, int, list[int], dict[str, str]] | Non
 
 def set_closest_limit(kind: int, soft: int, hard: int) -> None:
     """Set a limit of setrlimit(2); as in systemd, one that may not be raised so far becomes the highest possible."""
+    soft, hard = (resource.RLIM_INFINITY if n < 0 else n for n in (soft, hard))  # A command has -1 for infinity.
     ceilings = [resource.getrlimit(kind)[1]]
     if kind == resource.RLIMIT_NOFILE and os.access(_NR_OPEN, os.R_OK):
         ceilings.insert(0, int(read_small(_NR_OPEN)))
@@ -117,8 +118,7 @@ def set_closest_limit(kind: int, soft: int, hard: int) -> None:
             resource.setrlimit(kind, (soft, hard))
             return
         except ValueError:
-            if ceiling != resource.RLIM_INFINITY:
-                soft, hard = (ceiling if n == resource.RLIM_INFINITY else min(n, ceiling) for n in (soft, hard))
+            soft, hard = min(soft, ceiling), min(hard, ceiling)
     resource.setrlimit(kind, (soft, hard))
 
 

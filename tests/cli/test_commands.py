@@ -130,7 +130,7 @@ def test_a_deployment_loads_little_and_has_compose_read_the_project_twice(tmp_pa
     )
     words = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert words.count("config") == 2
-    libraries = {"asyncio", "cryptography", "docker", "pykka", "rich", "tarfile", "zstandard"}
+    libraries = {"asyncio", "cryptography", "docker", "pykka", "rich", "tarfile"}
     of_hosts = {"fleet.ingress.proxy", "fleet.scheduling.placement", "fleet.backups.jobs"}
     assert not (libraries | of_hosts).intersection(words)
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from compression import zstd
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
-import zstandard
 
 from actors.images.pins import named_images, with_pins
 from actors.operator.arguments import DropIn, UnitFile
@@ -108,7 +108,7 @@ def test_instances_with_drop_ins_get_their_own_pins() -> None:
 
 
 def test_layers_may_be_compressed_with_zstd_in_several_frames(tmp_path: Path) -> None:
-    with patch("gzip.compress", lambda data, mtime: zstandard.compress(data[:100]) + zstandard.compress(data[100:])):
+    with patch("gzip.compress", lambda data, mtime: zstd.compress(data[:100]) + zstd.compress(data[100:])):
         packed = write_archive(tmp_path / "zstd", LAYERS, is_oci=True)
     with open_archive(packed, "web") as archive, open_archive(write_archive(tmp_path / "tar", LAYERS), "web") as plain:
         assert archive.digest == plain.digest
