@@ -323,7 +323,7 @@ def parse_size(text: str) -> Size:
     """The size that ``1000x100000x500`` stands for."""
     try:
         size = Size(*map(int, text.split("x")))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is not MACHINESxCONTAINERSxAPPLICATIONS") from None
     if size.machines <= FIRST_INGRESS or size.applications < 1 or size.containers < 3 * size.applications:
         raise argparse.ArgumentTypeError(f"{text}: use at least 3 machines, and 3 containers for each application")

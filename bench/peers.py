@@ -84,7 +84,7 @@ class EtcdCluster:
             try:
                 if self._get(member, "/v2/stats/self")["state"] == "StateLeader":
                     found.append(member)
-            except (OSError, ValueError, KeyError):  # it was killed, or is starting
+            except OSError, ValueError, KeyError:  # it was killed, or is starting
                 continue
         return found
 

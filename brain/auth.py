@@ -176,7 +176,7 @@ def _changed(store: Keyspace, verb: str, arguments: dict[str, Any]) -> AuthState
             raise AuthError("invalid auth management", f"unknown change {name!r}")
         try:
             change(state, **given)
-        except (TypeError, ValueError, AttributeError):
+        except TypeError, ValueError, AttributeError:
             raise AuthError("invalid auth management", f"{name}: an argument is missing or wrong") from None
     return state
 

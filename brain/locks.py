@@ -172,7 +172,7 @@ def merged(group: Group, value: bytes, revision: int, now_ms: int) -> Group:
         seen = json.loads(value)
         most = seen["max"]
         names = seen["holders"] or []
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return group
     if not isinstance(names, list) or len(names) > QUEUE_MAX or not all(isinstance(n, str) and n for n in names):
         return group
@@ -453,7 +453,7 @@ def _alive_in(store: Keyspace) -> set[str]:
     for key, item in store.range(prefix, prefix_end(prefix)):
         try:
             names.add(str(json.loads(item.value)["name"]))
-        except (ValueError, KeyError, TypeError):  # an invalid record must not stop a peer
+        except ValueError, KeyError, TypeError:  # an invalid record must not stop a peer
             names.add(key[len(prefix) :].decode("utf-8", "replace"))
     return names
 

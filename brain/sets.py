@@ -451,7 +451,7 @@ def check_set(one: KeySet) -> list[Pair]:
         raise ValueError("a set has no keys, too many, or keys of another kind")
     try:
         pairs = Sets().pairs_of(one)
-    except (struct.error, IndexError):
+    except struct.error, IndexError:
         raise ValueError("a set lacks versions") from None
     keys = [key for key, _ in pairs]
     is_whole = one.names.startswith(_SEPARATOR) and one.names.endswith(_SEPARATOR)

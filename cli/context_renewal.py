@@ -36,7 +36,7 @@ def refresh(client: Client, context: Context) -> None:
     context = _renew(client, context)
     try:
         status = client.ask(cluster_verbs.RAFT_STATUS(), VOTERS_S + client.distance_s)
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return
     if (ends := status.get("access_ends")) and ends - time.time() < WARN_DAYS * _DAY_S:
         from .context_expiry import warning  # slow to import

@@ -31,5 +31,5 @@ def only_reads(command: Command) -> bool:
     try:
         definition = COMMANDS[command.verb]
         return definition.required(definition.read(command)) in (Right.LOOK, Right.READ)
-    except (KeyError, BadRequest):
+    except KeyError, BadRequest:
         return False

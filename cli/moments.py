@@ -33,7 +33,7 @@ def parse_moment(text: str, now: float, after: float = 0.0) -> float:
     for read in readers:
         try:
             moment = read()
-        except (ValueError, OverflowError, OSError):
+        except ValueError, OverflowError, OSError:
             continue
         if moment < _LATEST:
             return max(moment, 0.0)

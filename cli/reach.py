@@ -18,7 +18,7 @@ def is_reachable(address: str) -> bool:
     """Whether ``HOST:PORT`` accepts a connection."""
     try:
         socket.create_connection(split_host_port(address), CONNECT_S).close()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -356,7 +356,7 @@ class ClientSession:
             client = self.client()
             distance_s = client.distance_s if isinstance(client, Client) else 0.0
             return not client.ask(cluster_verbs.RAFT_STATUS(), seconds + distance_s)["leader"]
-        except (RemoteError, ClientTimeout, UnreachableError):
+        except RemoteError, ClientTimeout, UnreachableError:
             return False
 
     def try_ask(self, verb: str, timeout: float | None = None, **args: Any) -> Any:

@@ -82,7 +82,7 @@ def _may_quote(data: object) -> bool:
     """Search the encoded data, which is much quicker than a walk through a long listing."""
     try:
         return _OPENING.encode() in msgspec.msgpack.encode(data)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return True
 
 

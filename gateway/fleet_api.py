@@ -399,7 +399,7 @@ def _token(size: int, number: int) -> str:
 def _decoded(token: str) -> tuple[int, int]:
     try:
         raw = base64.b64decode(token, altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raw = b""
     size = int.from_bytes(raw[:2], "little")
     number = int.from_bytes(raw[2:4], "little")

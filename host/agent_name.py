@@ -17,7 +17,7 @@ def saved_name(folder: Path) -> str:
     """Return the name of the agent that owns a data directory, or an empty string if none is known."""
     try:
         return (folder / _FILE).read_text().strip() if (folder / "host.json").exists() else ""
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return ""
 
 

@@ -108,7 +108,7 @@ class ServerCertificate:
         """Return the end of the present certificate if it has not begun: it is good if the clock is behind."""
         try:
             present = ca.validity((self._identity.folder / _FILE_NAME).read_bytes())
-        except (OSError, IdentityError):
+        except OSError, IdentityError:
             return None
         return present.end if ca.utc_now() < present.start else None
 

@@ -399,7 +399,7 @@ def _address_towards(member: str) -> str:
         with socket.socket(family, kind) as probe:
             probe.connect(address)
             return str(probe.getsockname()[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "127.0.0.1"
 
 

@@ -52,7 +52,7 @@ def check_not_alone(folder: Path) -> None:
             return
         with founding.open("rb") as file:
             members = snapshot.head(str(founding), file.read(_HEAD_BYTES)).config.everyone
-    except (OSError, DamagedLogError):
+    except OSError, DamagedLogError:
         return  # the start reports it
     if len(members) == 1:
         raise HostError(

@@ -140,7 +140,7 @@ class IdentityGuard:
     def _load(self) -> _Place | None:
         try:
             place = msgspec.json.decode(self._path.read_bytes(), type=_Place)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return None
         return place if place.machine == self._here.machine else None
 

@@ -21,6 +21,6 @@ def network_address(config: HostConfig) -> str:
     try:
         found = socket.getaddrinfo(*split_host_port(config.transport), type=socket.SOCK_DGRAM)
         addresses = sorted((ip_address(entry[4][0]) for entry in found), key=lambda own: (own.version, int(own)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return next((str(own) for own in addresses if not own.is_loopback and not own.is_unspecified), "")

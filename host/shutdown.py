@@ -67,7 +67,7 @@ async def is_machine_stopping() -> bool:
             "systemctl", "is-system-running", stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
         )
         state, _ = await asyncio.wait_for(systemctl.communicate(), SYSTEMCTL_S)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False
     return state.strip() == b"stopping"
 

@@ -44,7 +44,7 @@ def load(folder: Path) -> BootRecord:
             stored = json.loads(path.read_text())
             if stored["sum"] == _sum(stored["record"]):
                 found.append(BootRecord.load(stored["record"]))
-        except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        except OSError, ValueError, KeyError, TypeError, AttributeError:
             continue
     return max(found, key=lambda record: record.seq, default=BootRecord())
 

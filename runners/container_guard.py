@@ -276,7 +276,7 @@ class Guard:
             if listed is not None:
                 running = [entry["Id"] for entry in listed if entry["State"] in ("running", "paused", "restarting")]
                 self.running = {name: self.running.get(name) or self._inspect(name) for name in running}
-        except (OSError, KeyError, TypeError):
+        except OSError, KeyError, TypeError:
             if any(process.is_alive for process in self.running.values()):
                 self._needed_at = boottime()
         self._polled_at = boottime()
@@ -304,7 +304,7 @@ class Guard:
                 process = FirstProcess(record["pid"], record["start"], stop_signal_number(record["stop_signal"]))
                 if record["fenced"]:
                     found[record["id"]] = process._replace(follows=followed(record.get("follows", "")))
-            except (OSError, ValueError, KeyError, TypeError):
+            except OSError, ValueError, KeyError, TypeError:
                 continue
         self._recorded = found
 
@@ -341,7 +341,7 @@ class Guard:
         try:
             with open(os.path.join(self._folder, ENDED_FILE)) as file:
                 return dict(json.load(file))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {}
 
     def write_ended(self, containers: list[str]) -> None:

@@ -77,7 +77,7 @@ class LeaseFile:
     def _deadlines(self) -> tuple[float, float]:
         try:
             stop_at, kill_at = LEASE.unpack(self._read_mapped() if self._is_pinned else self._read())
-        except (OSError, ValueError, struct.error):
+        except OSError, ValueError, struct.error:
             return 0.0, 0.0
         return stop_at, kill_at
 

@@ -60,7 +60,7 @@ def followed(label: str) -> tuple[str, ...]:
     """The mount points in the value of :data:`STORAGE_LABEL`; none if it is empty or damaged."""
     try:
         return tuple(map(os.fspath, json.loads(label)))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return ()
 
 

@@ -76,7 +76,7 @@ class Knot:
     def serves(self) -> bool:
         try:
             return bool(self.records(f"ns.{ZONE}"))
-        except (OSError, EOFError, dns.exception.DNSException):
+        except OSError, EOFError, dns.exception.DNSException:
             return False
 
 

@@ -385,7 +385,7 @@ class Client:
             self._socket = wrapped
             try:
                 wrapped.do_handshake()
-            except (ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionResetError, BrokenPipeError):
+            except ssl.SSLEOFError, ssl.SSLZeroReturnError, ConnectionResetError, BrokenPipeError:
                 raise _HandshakeDropped("the host closed the connection during the TLS handshake") from None
             subject = subject_of(wrapped.getpeercert())
             if subject is None or subject.is_of_cluster:
@@ -469,7 +469,7 @@ def _dates_of_certificate(endpoint: str, seconds: float) -> str:
 
     try:
         validity = ca.validity(ssl.get_server_certificate(split_host_port(endpoint), timeout=seconds).encode())
-    except (OSError, IdentityError):
+    except OSError, IdentityError:
         return ""
     return f" (it is valid from {validity.start:%Y-%m-%d %H:%M} to {validity.end:%Y-%m-%d %H:%M} UTC)"
 

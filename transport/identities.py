@@ -34,7 +34,7 @@ async def identify(address: str, tls: ssl.SSLContext, cluster: str, own: Hello) 
                         identity = identity_of(writer.get_extra_info("peercert"))
                         hello = Handshake(cluster, identity, may_guest=False).receive(payload)
                         return hello if identity is not None and hello.role in (MACHINE, AGENT) else None
-    except (OSError, FrameError, ValueError):  # timeouts and errors of TLS are among the first
+    except OSError, FrameError, ValueError:  # timeouts and errors of TLS are among the first
         pass
     return None
 

@@ -118,7 +118,7 @@ class IdentityFolder:
         try:
             spare = (self.folder / _SPARE).read_bytes()
             is_usable = self.holder(spare, self.request()) == (name, role)
-        except (FileNotFoundError, IdentityError):
+        except FileNotFoundError, IdentityError:
             return False
         if is_usable:
             self.renew(spare)

@@ -75,7 +75,7 @@ async def _resolves_to(subject: Subject, address: str) -> bool:
             try:
                 if await lookup:
                     return True
-            except (OSError, UnicodeError):
+            except OSError, UnicodeError:
                 continue
         return False
     finally:

@@ -36,7 +36,7 @@ def unacknowledged_s(connection: socket.socket) -> float:
         state, milliseconds = _LAST_ACK.unpack(
             connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_ACK.size)
         )
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return math.inf
     return float(milliseconds / 1000) if state == _ESTABLISHED else math.inf
 

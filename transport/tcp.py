@@ -275,7 +275,7 @@ class _Link:
             return []
         try:
             return round_trips_s(self.stream.socket)
-        except (OSError, struct.error):  # closed just now, or the kernel's struct is shorter
+        except OSError, struct.error:  # closed just now, or the kernel's struct is shorter
             return []
 
     def silent_s(self) -> float:
@@ -621,7 +621,7 @@ class TcpNet:
                 return
             async with asyncio.timeout(HANDSHAKE_S_MAX):
                 await link.open(connection, self.server_tls)
-        except (TimeoutError, OSError):  # ssl.SSLError is one, too
+        except TimeoutError, OSError:  # ssl.SSLError is one, too
             self._strangers.pop(link, None)
 
     async def _begins_handshake(self, link: _Link, connection: socket.socket) -> bool:

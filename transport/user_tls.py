@@ -205,7 +205,7 @@ def _end_of(path: str, data: bytes) -> float:
 
     try:
         return x509.load_pem_x509_certificate(data).not_valid_after_utc.timestamp()
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise IdentityError(f"{path} has no certificate in PEM; 'openssl x509' converts one from DER") from None
 
 
@@ -218,5 +218,5 @@ def _revoked_serials(contents: dict[str, bytes]) -> frozenset[int]:
     try:
         lists = [x509.load_pem_x509_crl(begin + block) for block in data.split(begin)[1:]]
         return frozenset(entry.serial_number for one in lists or [x509.load_der_x509_crl(data)] for entry in one)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise IdentityError(f"{path} is not a complete certificate revocation list in PEM or DER") from None

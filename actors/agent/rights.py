@@ -537,7 +537,7 @@ def _check_record(name: str, kind: type[Record], put: PutView) -> None:
             names.parse(names_in(STATES, key)[1])
         record = _record(kind, put.value)
         fits = all(0 <= getattr(record, time, 0) < TIMES_MAX for time in ("since", "certificate_end"))
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         fits = False
     if not fits or (isinstance(record, (MachineRecord, AliveRecord)) and record.name != name):
         raise NotAllowed(f"{key!r}: not a record of machine {name}")
@@ -547,7 +547,7 @@ def _is_endpoint(put: PutView) -> bool:
     """Whether the value is a valid endpoint record that belongs under the key."""
     try:
         record = _record(EndpointRecord, put.value)
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return False
     assert isinstance(record, EndpointRecord)
     return record.key == put.key and is_valid(record)
@@ -556,7 +556,7 @@ def _is_endpoint(put: PutView) -> bool:
 def _is_member(put: PutView) -> bool:
     try:
         record = _record(MemberRecord, put.value)
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return False
     return isinstance(record, MemberRecord) and attachments.is_valid(record) and put.value == record.dump()
 

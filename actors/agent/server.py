@@ -233,7 +233,7 @@ class AgentServer(StoreClient):
         """Evaluate a rule on this replica; if it refuses, evaluate it again with a linearizable read."""
         try:
             return await self.ask(self.raft_ref, Query(rule), 6.0)
-        except (NotAllowed, StoreError):
+        except NotAllowed, StoreError:
             return await self.ask(self.raft_ref, Query(rule, linearizable=True), 6.0)
 
     async def _range(self, agent: str, message: AgentRange) -> list[Any]:

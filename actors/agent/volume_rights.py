@@ -59,7 +59,7 @@ def _is_statement(put: PutView) -> bool:
         if put.key.startswith(UNREACHED):
             return put.value == Unreached.load(put.value).dump()
         return put.value == (Testimony.load(put.value).dump() if put.key.startswith(TESTIMONIES) else PADDING)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return False
 
 
@@ -70,7 +70,7 @@ def _is_valid(put: PutView) -> bool:
         if put.key.startswith(CLIENTS):
             return all(_ADDRESS.fullmatch(one.address) for one in Clients.load(put.value).entries)
         usage = VolumeUsage.load(put.value)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return False
     is_possible = 0 <= usage.used <= usage.size < 2**63 and 0 <= usage.inodes_used <= usage.inodes < 2**63
     return put.key.startswith(USAGE) and is_possible and len(usage.refusal) <= REFUSAL_CHARS_MAX

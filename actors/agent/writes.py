@@ -232,5 +232,5 @@ def _is_permitted(store: Store, write: _Write) -> bool:
     command = write.operation
     try:
         return rights.permitted(store, write.agent, command, write.granted) == command
-    except (NotAllowed, StoreError):
+    except NotAllowed, StoreError:
         return False

@@ -163,7 +163,7 @@ class Names:
 def _machine_name(value: bytes) -> str:
     try:
         return MachineRecord.load(value).name
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         return ""
 
 

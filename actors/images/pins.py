@@ -36,7 +36,7 @@ def named_images(file: UnitFile) -> dict[str, Named]:
         try:
             unit = names.parse(names.parse(file.name).full.replace("@", f"@{instance}", 1)).full
             named = _named(unit, UnitFile(file.name, file.content, file.path, parts).merged()[0])
-        except (syntax.UnitFileError, names.NameError_):
+        except syntax.UnitFileError, names.NameError_:
             continue
         if named is not None:
             found[instance] = named

@@ -179,7 +179,7 @@ class EtcdVoter(Actor):
             term = raft.log.term(raft.log.commit)
             try:
                 self._raft.tell(CompareLog((await self._fetch()).record, index, term))
-            except (EtcdError, msgspec.DecodeError):
+            except EtcdError, msgspec.DecodeError:
                 return
 
     # -- messages of the Raft peer ------------------------------------------------------------------

@@ -102,7 +102,7 @@ class Expiry:
     async def _await_recording(self, outcome: Promise) -> None:
         try:
             await outcome
-        except (ReplicaError, StoreError):
+        except ReplicaError, StoreError:
             pass  # a later look finds the same
         self._is_recording = False
 
@@ -136,7 +136,7 @@ class Expiry:
         """Commit a command as the leader; a later tick tries again if that fails."""
         try:
             await self._proposals.propose(Propose(command, OWN_S, self._replica.raft.term))
-        except (ReplicaError, StoreError):
+        except ReplicaError, StoreError:
             pass
 
     def new_term(self) -> None:

@@ -36,7 +36,7 @@ class UnitSecrets:
         token_file = (Secret(TOKEN_FILE, False, TOKEN_FILE, UNITS_OWN, UNITS_OWN, 0o400), self.token.encode())
         try:
             self._credentials.write(self._unit, spec.user, spec.group, [token_file, *files])
-        except (OSError, ValueError):
+        except OSError, ValueError:
             if spec.secrets or spec.keys:
                 raise
             # other units start without the token file; the shim reports an unknown User=, as systemd does

@@ -428,7 +428,7 @@ class Updater(StoreClient):
                 await self._rollback.begin_trial(limit + 60)
             else:
                 await self._change_record(lambda record: record.begin_trial(record.other, limit + 60))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._download.staged = ""
             raise
         logger.warning("rebooting into version %s", facts.target)

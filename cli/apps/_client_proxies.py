@@ -39,7 +39,7 @@ def proxy_warnings(config: bytes) -> list[str]:
     try:
         proxies = msgspec.json.decode(path.read_bytes(), type=_Client).proxies
         services = msgspec.json.decode(config, type=_Project).services.values()
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return []
     chosen = proxies.get(os.environ.get("DOCKER_HOST") or "unix:///var/run/docker.sock") or proxies.get("default", {})
     values = {variable: _without_password(chosen[key]) for key, variable in _VARIABLES.items() if chosen.get(key)}

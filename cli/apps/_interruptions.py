@@ -41,7 +41,7 @@ def state_release(session: ClientSession, name: str, has_failed: bool = False) -
 def _ask(session: ClientSession, question: _Question) -> list[Interruption] | None:
     try:
         return session.try_fetch(question(), ANSWER_S)
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return None
 
 

@@ -45,7 +45,7 @@ class StartLogs:
         )
         try:
             streams = self._session.try_fetch(query, _ANSWER_S).streams
-        except (RemoteError, ClientTimeout, UnreachableError):
+        except RemoteError, ClientTimeout, UnreachableError:
             return
         shown_until = self._shown_until.get(start.unit, -math.inf)
         for line in (line for stream in streams for line in stream.lines if line.time > shown_until):

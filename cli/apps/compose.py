@@ -489,7 +489,7 @@ def _uninterpolated_keys(
         services = msgspec.json.decode(to_json(output), type=_Uninterpolated).services
     except _Unfinished:
         raise
-    except (ProjectError, msgspec.DecodeError, ValueError):
+    except ProjectError, msgspec.DecodeError, ValueError:
         return written_keys(named_files or [program.directory / default for default in (*FILE_NAMES, *OVERRIDES)])
     found = {name: one.extension.keys for name, one in services.items() if isinstance(one.extension, _Keys)}
     return {name: [keys] if isinstance(keys, str) else keys for name, keys in found.items()}
@@ -535,7 +535,7 @@ def _version(command: list[str]) -> tuple[int, ...]:
     """Return the major and minor version of a Compose program, or an empty tuple if it does not report one."""
     try:
         done = ProcessGroups().run([*command, "version", "--short"], RUN_S_MAX)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ()
     if done.returncode == 0 and done.stdout.strip() == b"dev":  # The build from conda-forge does not know its version.
         return VERSION_MIN

@@ -17,7 +17,7 @@ class LocalDisk:
         """What is at a path, following symbolic links."""
         try:
             mode = os.stat(os.fsdecode(path.encode())).st_mode
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return Kind.MISSING
         if not stat.S_ISDIR(mode):
             return Kind.FILE if stat.S_ISREG(mode) else Kind.SPECIAL

@@ -59,7 +59,7 @@ def invocation_of(
             with_deploy_limits=tuple(limited),
         )
         return msgspec.json.decode(msgspec.json.encode(invocation), type=Invocation)
-    except (msgspec.ValidationError, ValueError):  # It exceeds the record's limits, or a path is not UTF-8.
+    except msgspec.ValidationError, ValueError:  # It exceeds the record's limits, or a path is not UTF-8.
         return None
 
 

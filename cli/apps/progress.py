@@ -288,7 +288,7 @@ def _stop_warning(session: ClientSession, unit: str) -> _StopWarning:
 
     try:
         spec = parser.load_shared(unit, session.try_fetch(unit_verbs.CAT.query(unit), LOG_S))
-    except (RemoteError, ClientTimeout, UnreachableError, ValueError):
+    except RemoteError, ClientTimeout, UnreachableError, ValueError:
         return _StopWarning(STOP_S, _IGNORES_SIGNAL)
     has_init = spec.container is not None and spec.container.run_init
     return _StopWarning(max(STOP_S, spec.timeout_stop_sec - _KILL_NOTICE_S), _HAS_INIT if has_init else _IGNORES_SIGNAL)
@@ -364,7 +364,7 @@ def _show_log(session: ClientSession, name: str) -> None:
     """Print the last log lines of the unit that has made the release fail, or nothing if they are unavailable."""
     try:
         streams = session.try_fetch(app_verbs.FAILURE_LOG.query(name), LOG_S)
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return
     for stream in streams:
         for line in stream.lines:

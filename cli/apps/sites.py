@@ -31,7 +31,7 @@ def of_application(session: ClientSession, name: str) -> list[Site]:
     """The checked sites; none if the cluster does not tell, which must not fail a deployment that has succeeded."""
     try:
         return checked(session, session.try_fetch(app_verbs.STATUS.query(name, sites=True), ANSWER_S).sites)
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return []
 
 

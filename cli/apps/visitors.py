@@ -24,7 +24,7 @@ def notes(
     """The notes on these names, or on those of all routes.  There are none if the cluster does not tell."""
     try:
         known = session.try_fetch(APPROACHES.query(), _ANSWER_S)
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return {}
     hosts = known.hosts if hosts is None else hosts
     if not hosts or all(is_loopback(addresses[0]) for addresses in known.machines.values()):

@@ -73,7 +73,7 @@ def _ask(session: ClientSession, arguments: OutagesArguments) -> Outages:
         return Outages()
     try:
         return session.try_fetch(OUTAGES.query_of(arguments), min(session.timeout, _ANSWER_S))
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return Outages()
 
 

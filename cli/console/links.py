@@ -89,7 +89,7 @@ class Links:
         try:
             if _knows_leader(link.client):
                 return _Link(link.endpoint, link.client, time.monotonic())
-        except (UnreachableError, ClientTimeout):
+        except UnreachableError, ClientTimeout:
             pass  # the search reports it, unless another host answers
         self._drop(link)
         return self._open()

@@ -49,7 +49,7 @@ def _owner_by_lsof(client: tuple[str, int], server: tuple[str, int]) -> int | No
     command = [LSOF, "-nPbw", f"-iTCP:{client[1]}", "-sTCP:ESTABLISHED", "-Fun"]
     try:
         listing = subprocess.run(command, input=b"", capture_output=True, timeout=LSOF_S, check=False).stdout
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     name = f"n{client[0]}:{client[1]}->{server[0]}:{server[1]}".encode()  # our own end has the reverse
     user = None

@@ -58,7 +58,7 @@ def answers(url: str) -> bool:
     """Whether an engine is there."""
     try:
         client = docker.APIClient(base_url=url, version="auto", timeout=5)
-    except (docker.errors.DockerException, requests.RequestException):
+    except docker.errors.DockerException, requests.RequestException:
         return False
     client.close()
     return True

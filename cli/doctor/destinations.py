@@ -23,7 +23,7 @@ def with_destinations(session: ClientSession, findings: Sequence[Problem]) -> li
         return list(findings)
     try:
         rows = session.try_fetch(machine_verbs.LIST.query())
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return list(findings)
     words = {}
     for row in rows:

@@ -44,6 +44,6 @@ def warnings(session: ClientSession) -> list[str]:
     """The problems as lines for another command, which does not fail with the probe."""
     try:
         problems, _ = probe(session)
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return []
     return [f"{one.summary}: {one.reason}. {one.remedy}: {one.fix}" for one in problems]

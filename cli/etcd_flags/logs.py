@@ -69,7 +69,7 @@ def _rotation(flags: Flags) -> tuple[int, int]:
         options = {key.lower(): value for key, value in json.loads(flags.text(name) or "{}").items()}
         megabytes = int(options.get("maxsize") or 100)
         files = int(options.get("maxbackups") or BACKUPS_MAX)
-    except (ValueError, TypeError, AttributeError, OverflowError):
+    except ValueError, TypeError, AttributeError, OverflowError:
         raise flags.invalid(name, 'JSON like {"maxsize": 100, "maxbackups": 5}') from None
     flags.warnings += [f"--{name}: {key} has no effect" for key in ("maxage", "compress") if options.get(key)]
     return max(megabytes, 1) * 2**20, min(max(files, 1), BACKUPS_MAX)

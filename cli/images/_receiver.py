@@ -41,7 +41,7 @@ class Receiver(LoopbackRegistry):
     async def _answer(self, request: Request, writer: asyncio.StreamWriter) -> None:
         try:
             writer.write(await self._response(request))
-        except (OSError, EOFError, ValueError):
+        except OSError, EOFError, ValueError:
             self.has_failed.set()
 
     async def _response(self, request: Request) -> bytes:

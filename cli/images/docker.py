@@ -122,7 +122,7 @@ def present(images: list[str]) -> dict[str, Present]:
         command = ["docker", "image", "inspect", "--", *images]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=LOOK_S, check=False)
         found = msgspec.json.decode(done.stdout, type=list[Present])
-    except (OSError, subprocess.TimeoutExpired, msgspec.DecodeError):
+    except OSError, subprocess.TimeoutExpired, msgspec.DecodeError:
         return {}
     return {names.canonical(tag): one for one in found for tag in one.repo_tags or ()}
 

@@ -36,7 +36,7 @@ class DefaultPlatform:
             return ""
         try:
             cluster = self._session.try_fetch(image_verbs.RESOLVE.query(self._application, []))
-        except (RemoteError, ClientTimeout, UnreachableError):  # the push reports it, and refuses an unfit image
+        except RemoteError, ClientTimeout, UnreachableError:  # the push reports it, and refuses an unfit image
             return ""
         platform = manifest.cross_platform(native, cluster.architectures, cluster.deployed_platforms)
         if platform:

@@ -92,7 +92,7 @@ def _known_sizes(session: ClientSession, name: str, layers: list[str]) -> dict[s
     """The sizes of those layers that the cluster has; None if the host is too old to tell, or fails to."""
     try:
         return session.try_fetch(image_verbs.LAYERS.query(name, layers))
-    except (RemoteError, ClientTimeout, UnreachableError):
+    except RemoteError, ClientTimeout, UnreachableError:
         return None
 
 

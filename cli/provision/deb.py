@@ -81,7 +81,7 @@ def unpack(path: Path, part: str) -> Tree:
         return unpack_tar(members[name])
     except OSError as error:
         raise PackageError(f"{path} cannot be read: {error.strerror or error}") from None
-    except (ValueError, EOFError, tarfile.TarError, lzma.LZMAError, zstd.ZstdError):
+    except ValueError, EOFError, tarfile.TarError, lzma.LZMAError, zstd.ZstdError:
         raise PackageError(f"{path} is not a complete Debian package") from None
 
 

@@ -158,7 +158,7 @@ def locate(given: str) -> Path:
     try:
         created = Path(tomllib.loads((folder / "m1" / "host.toml").read_text())["data-dir"]).parent
         return created if created.samefile(folder) else folder
-    except (OSError, ValueError, KeyError, TypeError):  # there is no cluster yet, or its host will name the error
+    except OSError, ValueError, KeyError, TypeError:  # there is no cluster yet, or its host will name the error
         return folder
 
 
@@ -181,7 +181,7 @@ def host_pid(home: Path) -> int:
     try:
         pid = int((home / "lock").read_text().strip() or 0)
         command = Path(f"/proc/{pid}/cmdline").read_bytes() if pid else b""
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
     return pid if str(home).encode() in command and b"start" in command else 0
 
@@ -303,7 +303,7 @@ def _supervisor_pid(folder: Path) -> int:
     """The process that restarts the cluster's hosts; 0 if there is none, or only its zombie."""
     try:
         pid = int((folder / "up.pid").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
     return 0 if has_ended(pid, start_time(pid)) else pid
 

@@ -27,9 +27,7 @@ _UNUSED = re.compile(
     r"|/lib-dynload/(_crypt|_curses|_test|_tkinter|_xx|nis|readline|xx)"
 )
 #: Of plotly, the console needs only plotly.js.
-_UNUSED_IN_WHEELS = re.compile(
-    r"[^/]+\.data/|_plotly_utils/|plotly/(?!__init__\.py$|package_data/plotly\.min\.js$)"
-)
+_UNUSED_IN_WHEELS = re.compile(r"[^/]+\.data/|_plotly_utils/|plotly/(?!__init__\.py$|package_data/plotly\.min\.js$)")
 #: Python trusts the machine's authorities, follows its time zones, and ignores the packages of users.
 ADDITIONS: Tree = {
     "bin/python": File(link=f"python{PYTHON}"),

@@ -89,7 +89,7 @@ def apply_steps(session: ClientSession, steps: Sequence[SettingsStep]) -> None:
     for done, step in enumerate(steps):
         try:
             _take(session, step)
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             warn(
                 f"stopped at {cell(step.subject)}, after {done} of {len(steps)} steps; "
                 "repeating the command continues from there"

@@ -61,7 +61,7 @@ def _compose(text: str) -> yaml.Node:
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
         raise SettingsFileError(f"line {line}: YAML does not allow the character U+{error.character:04X}") from None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise SettingsFileError("an escape sequence stands for no character") from None
     if root is None:
         raise SettingsFileError("it has no settings; 'argosy cluster export' writes a file to start from")

@@ -149,7 +149,7 @@ class LogReader:
     def _try(self, command: Command) -> _Answer | None:
         try:
             return self._session.try_fetch(Query(command, _Answer))
-        except (RemoteError, ClientTimeout, UnreachableError):
+        except RemoteError, ClientTimeout, UnreachableError:
             return None
 
     def _begin(self, command: Command) -> _Answer:

@@ -179,6 +179,6 @@ def _git(folder: Path, *arguments: str) -> str:
         done = subprocess.run(
             ["git", "-C", folder, *arguments], capture_output=True, check=True, timeout=GIT_S, env=variables
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
     return os.fsdecode(done.stdout).rstrip("\n")

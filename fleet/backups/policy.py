@@ -75,7 +75,7 @@ class Policy(Struct, frozen=True):
         """The policy under which a backup was made; if that is not known, one that deletes nothing."""
         try:
             return cls.parse(next(tag for tag in snapshot.tags if tag.startswith(POLICY_TAG)).partition("=")[2])
-        except (StopIteration, ValueError):
+        except StopIteration, ValueError:
             return cls(KEEP_ALL)
 
     @property

@@ -64,7 +64,7 @@ class SavedSettings(Struct, frozen=True, omit_defaults=True):
         text = next((tag.removeprefix(_TAG) for tag in manifest.tags if tag.startswith(_TAG)), "")
         try:
             return msgspec.json.decode(base64.urlsafe_b64decode(text), type=cls)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             return cls()
 
 

@@ -86,7 +86,7 @@ class Keyring:
 
         try:
             return AESGCM(self.keys[secret.key]).decrypt(secret.nonce, secret.ciphertext, name.encode())
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise SecretError(
                 "damaged_secret", f"the secret {name} was changed in the store; set it again (argosy secret set {name})"
             ) from None

@@ -121,7 +121,7 @@ def _live_specs(context: Context) -> dict[str, UnitSpec]:
         for file in (f"{context.application}-{unit.stem}{end}" for end in (".service", "@.service")):
             try:
                 found[name] = parser.load_shared(file.replace("@.", "@1."), texts[file])
-            except (KeyError, ValueError):
+            except KeyError, ValueError:
                 continue
             break
     return found

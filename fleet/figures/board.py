@@ -102,7 +102,7 @@ class Board:
         if entry.units is None:
             try:
                 entry.units = _UNITS.decode(entry.encoded)
-            except (ValueError, msgspec.DecodeError, RecursionError):
+            except ValueError, msgspec.DecodeError, RecursionError:
                 entry.units = {}
         return entry.units.get(unit, _UNSEEN)
 

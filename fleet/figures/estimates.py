@@ -87,7 +87,7 @@ class Estimates:
 def _decode(encoded: bytes) -> MemoryUse | None:
     try:
         return _DECODER.decode(encoded) if len(encoded) <= REPORT_BYTES_MAX else None
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return None
 
 

@@ -68,6 +68,6 @@ def decrypt(content: bytes, keyring: Keyring) -> tuple[Header, bytes]:
     body = content[len(line) + 1 :]
     try:
         compressed = AESGCM(backup_key(keyring, header.key)).decrypt(body[:NONCE_BYTES], body[NONCE_BYTES:], line)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise ValueError("it fails authentication, so it is damaged or was not made by the cluster") from None
     return header, zlib.decompress(compressed)

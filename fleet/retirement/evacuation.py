@@ -175,7 +175,7 @@ class Evacuation:
         try:
             plan = plans.move(state, self._wanted, volume, self._machine, target, self._with_volumes)
             size = self._room.reserve(plan.copied, target)
-        except (BadRequest, Failed):
+        except BadRequest, Failed:
             for unit in set(state.on.get(target, ())) - on_target:
                 state.remove(unit, target)
             for unit in on_source.keys() - state.on.get(self._machine, set()):

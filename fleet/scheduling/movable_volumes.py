@@ -68,7 +68,7 @@ def move(operation_id: str, volumes: list[str], source: str, target: str, state:
     users = {unit for volume in volumes for unit in state.volumes.copies(volume)[source].units if unit in state.units}
     try:
         plan = plans.move_exactly(state, set(volumes), source, target, users)
-    except (BadRequest, Failed):
+    except BadRequest, Failed:
         return None
     return VolumeOperation(
         id=operation_id,

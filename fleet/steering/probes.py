@@ -20,7 +20,7 @@ def probe_address(record: MachineRecord) -> Address | None:
     try:
         # Before 0.7.0, a record has only the ports that are open on all addresses, beginning with that for HTTP.
         listener = Address.parse(record.ingress_http or f":{record.ingress_ports[0]}")
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
     machine_host = peer_host(record)
     host = machine_host if listener.host in _ALL_ADDRESSES else listener.host

@@ -342,7 +342,7 @@ def zone_named(name: str) -> tzinfo:
         return UTC
     try:
         return ZoneInfo(name)
-    except (OSError, LookupError, ValueError):  # a directory, an unknown name, or not a zone file
+    except OSError, LookupError, ValueError:  # a directory, an unknown name, or not a zone file
         raise ValueError(
             f"the time zone {name!r} is not known: UTC or an IANA name like Europe/Berlin is accepted"
         ) from None

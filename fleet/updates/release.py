@@ -179,7 +179,7 @@ def check_signatures(envelope_: Envelope, trusted: Trust | None) -> None:
             Ed25519PublicKey.from_public_bytes(bytes.fromhex(known[name])).verify(
                 bytes.fromhex(envelope_.signatures[name]), canonical(envelope_.signed)
             )
-        except (InvalidSignature, ValueError):
+        except InvalidSignature, ValueError:
             raise ReleaseError("forged", f"the signature of key {name} does not match the content") from None
         good += 1
     if good < trusted.threshold:
@@ -290,7 +290,7 @@ def manifest(data: bytes, expected: str) -> list[Entry]:
         entries = [_entry(row) for row in raw["entries"]]
     except ReleaseError:
         raise
-    except (ValueError, KeyError, TypeError, IndexError, RecursionError):
+    except ValueError, KeyError, TypeError, IndexError, RecursionError:
         raise _malformed("the manifest has another format") from None
     check_tree(entries)
     return entries

@@ -68,7 +68,7 @@ def basic(header: str) -> tuple[str, str] | None:
         return None
     try:
         name, colon, password = base64.b64decode(rest, validate=True).decode().partition(":")
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
     return (name, password) if colon else None
 
@@ -100,7 +100,7 @@ class Access:
         if mod != self._mod:
             try:
                 self._state = auth.state_of(store)
-            except (ValueError, KeyError, TypeError, AttributeError):
+            except ValueError, KeyError, TypeError, AttributeError:
                 logger.critical("the users and roles cannot be read: all requests are refused")
                 self._state = AuthState(enabled=True)
             self._mod = mod
@@ -174,7 +174,7 @@ class Access:
         body, _, signature = token.partition(".")
         try:
             text = base64.urlsafe_b64decode(body + "=" * (-len(body) % 4)).decode()
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return None
         if not hmac.compare_digest(self._sign(text).encode(), signature.encode("utf-8", "replace")):
             return None

@@ -145,7 +145,7 @@ class ForwardedCall(Forwarding):
         try:
             error = json.loads(self._body)
             return V3Error(int(error["code"]), str(error["message"]))
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             code = _CODES_OF_STATUS.get(self._status, Grpc.INTERNAL)
             text = self._body.decode(errors="replace").strip()
             return V3Error(code, f"HTTP status {self._status}: {text[:500]}")

@@ -114,7 +114,7 @@ def client_of(transport: asyncio.BaseTransport) -> str:
     peer = transport.get_extra_info("peername")
     try:
         address = ip_address(peer[0])
-    except (TypeError, ValueError, IndexError):
+    except TypeError, ValueError, IndexError:
         return ""
     if address.is_loopback:
         return "loopback"  # it has 16 million addresses

@@ -83,7 +83,7 @@ class AdminCall:
             raise HttpError(415, f"Bad Content-Type {content}, accept application/json")
         try:
             value = json.loads(self.request.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise HttpError(
                 400, "Invalid JSON in request body." if reads == "auth" else "the body is not JSON"
             ) from None

@@ -252,7 +252,7 @@ def rfc3339(ms: int) -> str:
     seconds, rest = divmod(ms, 1000)
     try:
         stamp = datetime.fromtimestamp(seconds, UTC)
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         stamp = datetime.max
     text = stamp.strftime("%Y-%m-%dT%H:%M:%S")
     return f"{text}.{rest:03d}Z" if rest else f"{text}Z"

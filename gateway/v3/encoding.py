@@ -189,7 +189,7 @@ def _bytes(name: str, given: Any) -> bytes:
     text = given.replace("\n", "").replace("\r", "")
     try:
         return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return _unusual_bytes(text)
 
 
@@ -197,7 +197,7 @@ def _unusual_bytes(text: str) -> bytes:
     """Protobuf's JSON also allows base64 with the alphabet for URLs, and without padding."""
     try:
         return base64.b64decode(text if "=" in text else text + "=" * (-len(text) % 4), b"-_", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_"
         at = next((n for n, c in enumerate(text) if c not in alphabet), len(text) // 4 * 4)
         raise BadMessage(f"illegal base64 data at input byte {at}") from None

@@ -40,6 +40,6 @@ def _read_snapshot(path: Path) -> tuple[int, list[str]]:
     try:
         folders = json.loads(snapshot.data(1))["Root"]["Children"]
         names = list(map(str, folders.get(_KEYS, {}).get("Children") or ()))
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         raise DamagedError(f"{path.name} is damaged") from None
     return Fields(snapshot.data(2), path.name).integer(2), names

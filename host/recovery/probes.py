@@ -41,7 +41,7 @@ def _probe_host(address: str, ids: Collection[str], tls: ssl.SSLContext | None) 
         connection = socket.create_connection(split_host_port(address), ANSWER_S)
     except ConnectionRefusedError:
         return Presence.UNKNOWN
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return Presence.NOTHING
     with connection:
         if tls is None:

@@ -138,7 +138,7 @@ def _is_reachable(folder: Path, membership: Membership, address: str) -> bool:
     client = as_machine(folder, membership, [address])
     try:
         client.ask(ForwardedChange("none", membership.machine, ["", "", ""]), STEP_S, "raft")
-    except (UnreachableError, ClientTimeout):
+    except UnreachableError, ClientTimeout:
         return False
     except RemoteError:
         return True

@@ -182,7 +182,7 @@ def _experience_file(base: Path, volume: str) -> Path:
 def _read_experience(base: Path, volume: str) -> Experience:
     try:
         return msgspec.json.decode(_experience_file(base, volume).read_bytes(), type=Experience)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return Experience()
 
 

@@ -96,7 +96,7 @@ def paused_within(base: Path, seconds: float) -> float:
     """How many of the last seconds belong to the machine's latest pause."""
     try:
         record = msgspec.json.decode((base / _RECORD).read_bytes(), type=_Record)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return 0.0
     now = time.time()
     if now < record.ends and has_ended(record.tracer, record.tracer_start):  # its backup was killed

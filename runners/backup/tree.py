@@ -61,6 +61,6 @@ def fingerprint(folder: int, mapped: set[int]) -> bytes | None:
             if info.st_ino in mapped and stat.S_ISREG(info.st_mode):
                 return None
             digest.update(b"%d %d %d," % (info.st_ino, info.st_size, info.st_ctime_ns))
-    except (OSError, RecursionError):
+    except OSError, RecursionError:
         return None
     return digest.digest()

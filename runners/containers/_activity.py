@@ -121,6 +121,6 @@ def _list_sockets(pid: int, options: str) -> list[str]:
     argv = ["nsenter", f"--net=/proc/{pid}/ns/net", "ss", "-Hn", options, "state", "established"]
     try:
         listing = subprocess.run(argv, capture_output=True, env=_PATH, timeout=_LISTING_S, check=False).stdout
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return []
     return listing.decode(errors="replace").splitlines()

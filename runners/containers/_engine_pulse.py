@@ -61,7 +61,7 @@ class EnginePulse:
 def _both_answer(engine: str, containerd: str) -> bool:
     try:
         return _answers_ping(engine) and _answers_greeting(containerd)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
 
 

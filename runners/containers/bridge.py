@@ -151,5 +151,5 @@ def _read(path: Path, kind: type[R]) -> R:
     """A file's record; an empty one if the file is missing or damaged."""
     try:
         return kind.load(path.read_bytes())
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return kind()

@@ -455,7 +455,7 @@ class Engine:
         """Change the size of the terminal of a command inside a container."""
         try:
             self.call(QUERY_S_MAX, lambda client: client.exec_resize(command, rows, columns))
-        except (EngineUnavailable, Refused):
+        except EngineUnavailable, Refused:
             pass  # the command may have ended
 
     def volume(self, name: str, create: bool) -> str:
@@ -545,7 +545,7 @@ def interrupt_stream(stream: Any) -> None:
     """Close a stream that another thread may be reading."""
     try:
         stream.close()
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         pass
 
 

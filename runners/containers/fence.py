@@ -123,7 +123,7 @@ class ContainerFence:
             return _is_held(self._base / RECORDING_LOCK_FILE) or container in json.loads(
                 (self._base / ENDED_FILE).read_text()
             )
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
 
     def ensure_guard(self) -> None:

@@ -646,7 +646,7 @@ class ContainerHandle(Handle):
             async with self._calls.lock(self.unit):
                 await self._remove_ended(seen)
                 await self._seal.remove()
-        except (EngineUnavailable, Refused):
+        except EngineUnavailable, Refused:
             pass  # the next start or the next handle removes it
 
     async def _remove_ended(self, seen: ContainerState) -> None:
@@ -752,7 +752,7 @@ class ContainerHandle(Handle):
                     if self._anchor.may_exist:
                         await self._call(self._anchor.remove)
                 break
-            except (EngineUnavailable, Refused):
+            except EngineUnavailable, Refused:
                 await back_off.pause()
         if self._current is not None:
             event = self._note_end(self._current, REMOVED)

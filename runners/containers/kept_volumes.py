@@ -36,7 +36,7 @@ def declared_paths(folder: Path) -> tuple[str, ...]:
     """What :meth:`KeptVolumes.note_declared` has left in a unit's folder."""
     try:
         return msgspec.json.decode((folder / _DECLARED_FILE).read_bytes(), type=tuple[str, ...])
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return ()
 
 
@@ -159,7 +159,7 @@ class KeptVolumes:
     def _read(self) -> dict[str, str]:
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=dict[str, str])
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError, msgspec.DecodeError:
             return {}
 
     def _write(self, volumes: dict[str, str]) -> None:

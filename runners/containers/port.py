@@ -226,7 +226,7 @@ class Containers(workloads.Containers):
         async def ask() -> None:
             try:
                 version = await self._calls.stream(self.engine.version)
-            except (EngineUnavailable, Refused):
+            except EngineUnavailable, Refused:
                 version = ""
             done(version)
 
@@ -258,7 +258,7 @@ class Containers(workloads.Containers):
         async def ask() -> None:
             try:
                 done(await self._calls.stream(self._devices.find))
-            except (EngineUnavailable, Refused):
+            except EngineUnavailable, Refused:
                 done(None)
 
         self._tasks["devices"] = self._loop.create_task(ask())
@@ -276,7 +276,7 @@ class Containers(workloads.Containers):
                     logger.warning("container %s belonged to no unit of this machine: it was removed", name)
                 self._context.secrets.sweep({*self.existing(), *self._open_handles()})
                 await self._calls.call("", self._stand_ins.sweep)
-            except (EngineUnavailable, Refused, OSError):
+            except EngineUnavailable, Refused, OSError:
                 pass  # the next sweep tries again
 
         has_any = bool(self._open_handles() or self.existing())

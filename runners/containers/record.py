@@ -163,7 +163,7 @@ class ContainerRecord(msgspec.Struct):
         folder.mkdir(parents=True, exist_ok=True)
         try:
             return msgspec.json.decode((folder / RECORD_FILE).read_bytes(), type=cls)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return cls()
 
     def in_boot(self, boot_id: str) -> ContainerRecord:

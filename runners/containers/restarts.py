@@ -59,7 +59,7 @@ def _actions(container: ContainerState, client: Any) -> set[str]:
     stream = client.events(since=1, until=f"{time.time():.9f}", filters=filters, decode=True)
     try:
         return {event["Action"] for event in stream}
-    except (ValueError, LookupError):
+    except ValueError, LookupError:
         return set()
     finally:
         close_stream(stream)

@@ -35,7 +35,7 @@ def add_routes(container: ContainerState, wanted: Networking) -> str:
     script = "".join(f"route replace {addresses} via {gateway}\n" for addresses in wanted.routes)
     try:
         in_network_of(container, lambda: run_program(("ip", "-batch", "-"), script))
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ""  # the container has ended already
     except (OSError, NetworkError) as error:
         return f"it has no routes of its own to {' and '.join(wanted.routes)}: {error}"

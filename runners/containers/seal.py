@@ -159,5 +159,5 @@ def _share_network(holder: ContainerState, container: ContainerState) -> bool:
     """Whether both containers run, and in the same network namespace."""
     try:
         return os.path.samefile(f"/proc/{holder.pid}/ns/net", f"/proc/{container.pid}/ns/net")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False

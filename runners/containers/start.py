@@ -165,7 +165,7 @@ class ContainerStart:
                 certainty.forget(self._context.folder(self._unit))
                 self.sent.add(existing.id)
                 await self._call(lambda: self._engine.start(existing.id))
-        except (Cancelled, LeaseOver, OSError, Refused):
+        except Cancelled, LeaseOver, OSError, Refused:
             await self._call(lambda: self._engine.remove(existing.id, existing.id in self.sent))
             raise
         return await self._inspect(existing.id)

@@ -34,5 +34,5 @@ def image_directory(info: Mapping[str, object]) -> str:
         return root
     try:
         return str(tomllib.loads(CONTAINERD_SETTINGS.read_text()).get("root") or CONTAINERD_ROOT)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return CONTAINERD_ROOT

@@ -192,7 +192,7 @@ class PulledImages(EngineImages):
     def _entries(self) -> list[_Entry]:
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=list[_Entry])
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError, msgspec.DecodeError:
             return []
 
     def _forget(self, entry: _Entry) -> None:

@@ -122,7 +122,7 @@ class AcmeClient:
             if replaces and _renewal_info(client):
                 try:
                     return _post(client, url, _NewOrder(identifiers=names, replaces=replaces)).headers["Location"]
-                except (errors.ConflictError, messages.Error):  # it was replaced before, or belongs to a lost account
+                except errors.ConflictError, messages.Error:  # it was replaced before, or belongs to a lost account
                     if not _is_refusal(client.net):
                         raise
             return _post(client, url, _NewOrder(identifiers=names)).headers["Location"]

@@ -142,7 +142,7 @@ class KeepalivedPort(Announcer):
         try:
             pid = int(self._read(keepalived.PID_FILE))
             return pid if bytes(self._folder) in Path(f"/proc/{pid}/cmdline").read_bytes() else 0
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
 
     def _read(self, name: str) -> str:

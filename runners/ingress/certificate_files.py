@@ -77,7 +77,7 @@ def _read_pem(name: str, text: str, passphrase: Passphrase) -> _Items:
             raise ValueError(f"{place} has no END line; the file was cut off")
         try:  # line breaks may be missing, indented, or written as \n in a variable
             der = base64.b64decode("".join(re.sub(r"\\[rn]", "", _HEADER.sub("", body)).split()), validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise ValueError(f"{place} is not valid base64; copy it again") from None
         if label == "OPENSSH PRIVATE KEY":
             raise ValueError(f"{place} is a key for SSH, not the key of a certificate")

@@ -66,7 +66,7 @@ def _sends_away(connection: ssl.SSLSocket, host: str, deadline: float) -> bool:
             payload = _read(connection, int.from_bytes(length), deadline)
             if kind == _HEADERS:
                 return dict(hpack.Decoder().decode(payload, raw=True)).get(b":status") == b"421"
-    except (OSError, hpack.HPACKError):
+    except OSError, hpack.HPACKError:
         return False
 
 

@@ -42,7 +42,7 @@ class Processes(NamedTuple):
 def _as_proxy_errors() -> Iterator[None]:
     try:
         yield
-    except (FileNotFoundError, ConnectionRefusedError):
+    except FileNotFoundError, ConnectionRefusedError:
         raise NotRunning("HAProxy is not running") from None
     except OSError as error:
         raise ProxyError(f"HAProxy does not answer: {error.strerror or error}") from None

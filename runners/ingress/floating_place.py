@@ -58,7 +58,7 @@ def find_place(share: Share, directory: str, http: Address, https: Address) -> P
 def _resolved(host: str) -> str:
     try:
         return min(str(found[4][0]) for found in socket.getaddrinfo(host, None))
-    except (OSError, UnicodeError):  # one machine must not keep the others from starting
+    except OSError, UnicodeError:  # one machine must not keep the others from starting
         return ""
 
 

@@ -76,12 +76,12 @@ class KeptUpdates:
         self._offered: dict[str, Path] = {}  # the files of the last offer, by their names in apt's cache
         try:
             self.backlog: Backlog = json.loads((folder / "backlog.json").read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self.backlog = {}
         try:
             #: The last version of each package that a round has installed.
             self.updated: dict[str, str] = json.loads((folder / "updated.json").read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self.updated = {}
 
     def note_installed(self, versions: Mapping[str, str]) -> None:

@@ -276,7 +276,7 @@ def _packages_date() -> int:
     """Return the date that the build has recorded in a system image, or 0."""
     try:
         return int(_PACKAGES_DATE.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -36,7 +36,7 @@ def lacks_emulator(interpreters: Path = _INTERPRETERS) -> bool:
     """Whether the kernel is known to have no interpreter for ELF programs; False if its list is not mounted here."""
     try:
         entries = {path.name: path.read_text() for path in interpreters.iterdir() if path.name != "register"}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return "status" in entries and not any("magic 7f454c46" in entry for entry in entries.values())
 
@@ -66,6 +66,6 @@ def systemd_version() -> str:
         output = subprocess.run(
             ["systemctl", "--version"], capture_output=True, text=True, timeout=_SYSTEMCTL_S_MAX, check=True
         ).stdout
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
     return output.partition(" ")[2].partition(" ")[0]  # of "systemd 252 (252.38-1)"

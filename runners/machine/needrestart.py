@@ -46,7 +46,7 @@ def _has_current_master() -> bool:
     try:
         pid = int(subprocess.run(query, capture_output=True, check=False).stdout)
         return _DELETED_CODE.search(Path(f"/proc/{pid}/maps").read_bytes()) is None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

@@ -47,7 +47,7 @@ def version_of(program: Program, search_path: str = SEARCH_PATH) -> str:
     path = shutil.which(program.command[0], path=search_path)
     try:
         return _ask((path, *program.command[1:]), os.stat(path).st_ctime_ns) if path else ""
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
 
 

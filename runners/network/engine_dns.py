@@ -24,6 +24,6 @@ def engine_servers() -> tuple[Address, ...]:
     try:
         settings = msgspec.json.decode(decode(ENGINE_SETTINGS.read_bytes()), type=_Settings)
         servers = [(server, DNS_PORT) for server in settings.dns if not ip_address(server).is_loopback]
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return ()  # Docker refuses to start with an invalid file.
     return tuple(servers[:SERVERS_MAX])

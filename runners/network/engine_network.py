@@ -119,7 +119,7 @@ class EngineNetwork:
             connection.request(method, path, data, {"Content-Type": "application/json"})
             response = connection.getresponse()
             answer = json.loads(response.read() or b"{}")
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             raise EngineUnavailable(f"the engine at {self._url} does not answer") from None
         finally:
             connection.close()

@@ -44,7 +44,7 @@ class EngineRules:
                 return LOST if has_had_rules else ""
             if not has_had_rules:
                 self._mark.write_text(run)
-        except (OSError, NetworkError):
+        except OSError, NetworkError:
             return ""
         return UNSUPPORTED if has_peers and not has_chain else ""
 

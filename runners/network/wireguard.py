@@ -76,7 +76,7 @@ class WireGuard:
 
             try:
                 key = X25519PrivateKey.from_private_bytes(base64.b64decode(self._key_file.read_bytes()))
-            except (FileNotFoundError, ValueError):
+            except FileNotFoundError, ValueError:
                 key = X25519PrivateKey.generate()
                 write_atomically(self._key_file, base64.b64encode(key.private_bytes_raw()), mode=0o600, sync=True)
             private = key.private_bytes_raw()

@@ -195,7 +195,7 @@ def _copy(source: Path, target: Path, temporary: Path) -> None:
 def _read(file: Path) -> dict[str, _Version]:
     try:
         return {name: _Version(*fields) for name, fields in json.loads(file.read_bytes()).items()}
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return {}
 
 

@@ -73,7 +73,7 @@ def _unmet(condition: Condition, host: tuple[str, ...]) -> Condition | None:
         test = _legacy_kernel if condition.is_legacy else _TESTS[condition.kind]
         try:
             found = test(condition.argument, host)
-        except (OSError, ValueError, KeyError):  # no such file, user or group
+        except OSError, ValueError, KeyError:  # no such file, user or group
             found = False
     return condition if found is condition.negated else None
 

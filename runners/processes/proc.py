@@ -61,7 +61,7 @@ def shim_of(folder: Path) -> int:
     try:
         shim = json.loads((folder / "state.json").read_text())["shim"]
         return int(shim["pid"]) if start_time(shim["pid"]) == shim["start"] else -1
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return -1
 
 
@@ -69,7 +69,7 @@ def forked_steps(folder: Path) -> set[str]:
     """The steps for which a unit's shim has a process, even if that hangs before its program starts."""
     try:
         return {process["step"] for process in json.loads((folder / "state.json").read_text())["processes"].values()}
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return set()
 
 

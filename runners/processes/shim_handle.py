@@ -208,7 +208,7 @@ class ShimHandle(Handle):
             try:
                 while line := await reader.readline():
                     self._read(line)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 pass  # it broke, or an event was too long: the next connection begins with the whole state
             self._writer.close()
             self._writer = None

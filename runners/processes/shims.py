@@ -65,7 +65,7 @@ class Shims:
         try:
             async with asyncio.timeout(CONNECT_S_MAX):  # with ``wait_for``, an error would form a cycle with its frames
                 return await asyncio.open_unix_connection(path, limit=EVENT_BYTES_MAX)
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             return None
         finally:
             os.close(folder)
@@ -114,7 +114,7 @@ class Shims:
             return
         try:
             saved = json.loads(state.read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             saved = {}  # missing or damaged: processes may run all the same
         if saved.get("shim", {}).get("boot_id", self.boot_id).replace("-", "") == self.boot_id:
             self.kill_processes(unit)

@@ -41,7 +41,7 @@ async def exchange(server: Address, query: bytes, is_tcp: bool) -> bytes:
     """The answer of one server, from a new port; empty if it cannot be reached.  The caller limits the time."""
     try:
         reply = await (_over_tcp if is_tcp else _over_udp)(server, query)
-    except (OSError, EOFError):
+    except OSError, EOFError:
         return b""
     return reply if len(reply) >= HEADER_BYTES and reply[:2] == query[:2] else b""
 

@@ -43,7 +43,7 @@ class Query:
     def __init__(self, data: bytes, is_tcp: bool) -> None:
         try:
             self._message = message = dns.message.from_wire(data)
-        except (dns.exception.DNSException, ValueError):
+        except dns.exception.DNSException, ValueError:
             raise BadQuery(data, Rcode.FORMERR) from None
         if message.opcode() != dns.opcode.QUERY:
             raise BadQuery(data, Rcode.NOTIMP)

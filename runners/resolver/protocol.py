@@ -98,7 +98,7 @@ def load_table(path: str, directory: int | None = None) -> Table:
             saved = Saved.load(file.read())
         if saved.boot_id == boot_id():
             table.apply(saved.table)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         pass  # the host process sends the whole table when it connects
     return table
 

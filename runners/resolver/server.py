@@ -125,7 +125,7 @@ class Server:
                     await writer.drain()
         except BadQuery as error:
             writer.write(framed(error.reply) if error.reply else b"")
-        except (OSError, EOFError):
+        except OSError, EOFError:
             writer.transport.abort()
         finally:
             self._connections.give_back(asker)

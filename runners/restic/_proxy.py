@@ -72,6 +72,6 @@ def _accepts_connections(host: str, port: int) -> bool:
         _silent.clear()
         _silent[host, port] = time.monotonic()
         return False
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     return True

@@ -260,7 +260,7 @@ class Restic:
             return subprocess.run(
                 command, env=self.environment, input=b"", capture_output=True, timeout=_UNLOCK_S, check=True
             ).stdout
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return None
 
     @contextmanager
@@ -320,7 +320,7 @@ def _send(source: Source, to: socket.socket) -> None:
     for piece in source():
         try:
             to.sendall(piece)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             return
     to.shutdown(socket.SHUT_WR)
 

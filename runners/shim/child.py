@@ -220,7 +220,7 @@ def execute(command: dict, environment: dict) -> None:
     for folder in SEARCH_PATH.split(":"):
         try:
             os.execve(f"{folder}/{program}", argv, environment)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
     raise FileNotFoundError(errno.ENOENT, "no such program in " + SEARCH_PATH)
 

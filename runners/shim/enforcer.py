@@ -62,5 +62,5 @@ class Enforcer:
             time.sleep(_EXPIRED_POLL_S if is_idle else self._fence.timeout())
             try:
                 self.check()
-            except (OSError, MemoryError):
+            except OSError, MemoryError:
                 continue  # SIGKILL is repeated

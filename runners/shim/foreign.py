@@ -20,7 +20,7 @@ class ForeignProcesses:
         if parent_of(pid) != os.getpid() and pid not in self.pidfds.values():
             try:
                 self.pidfds[os.pidfd_open(pid)] = pid
-            except (AttributeError, OSError):  # Python or the kernel has no pidfds, or the process has exited
+            except AttributeError, OSError:  # Python or the kernel has no pidfds, or the process has exited
                 self.polled[pid] = start_time(pid)
 
     def take_exited(self, ready: list) -> list[int]:

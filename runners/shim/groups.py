@@ -81,7 +81,7 @@ class Group:
         try:
             with open(os.path.join(folder, "memory.events" if self.unified else "memory.oom_control")) as f:
                 return sum(int(n) for key, n in (line.split() for line in f) if key == "oom_kill")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
 
     def had_oom_kill(self) -> bool:

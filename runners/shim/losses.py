@@ -31,7 +31,7 @@ class Losses:
             with open(path, "rb") as file:
                 self.rotated, self.error, self.dropped, self.since = _RECORD.unpack(file.read(_RECORD.size))
             self.is_stored = True
-        except (OSError, struct.error):
+        except OSError, struct.error:
             pass
 
     def drop(self, lines: int, error: int, since: float) -> None:

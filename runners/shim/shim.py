@@ -85,7 +85,7 @@ class Shim:
         try:
             with open("state.json") as f:
                 state = json.load(f)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             state = {}
         self.meta, self.ends, self.notified = state.get("meta", {}), state.get("ends", {}), state.get("said", {})
         self.access, self.events = state.get("access", "none"), state.get("events", [])
@@ -193,7 +193,7 @@ class Shim:
             with open("left.json") as f:
                 last_run = json.load(f)
             os.unlink("left.json")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         if last_run["boot_id"] == self.boot_id:
             self.meta, self.ends, self.notified = last_run["meta"], last_run["ends"], last_run["said"]

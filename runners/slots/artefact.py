@@ -43,7 +43,7 @@ class Artefact:
                 raise ReleaseError("malformed", f"{path} is not a release")
             try:
                 header = msgspec.json.decode(file.readline(HEADER_BYTES_MAX), type=_Header)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 raise ReleaseError("malformed", f"{path}: its first lines are damaged") from None
             self.envelope = header.envelope
             self.manifest = file.read(header.manifest_bytes)

@@ -56,7 +56,7 @@ def ceph_of(system: Path) -> int | None:
         return 0
     try:
         done = subprocess.run(["unsquashfs", "-cat", system.absolute(), _PACKAGES], capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
     return _major(done.stdout.decode(errors="replace"), "ceph-osd")
 

@@ -32,6 +32,6 @@ def is_alive(address: Address, proxy_protocol: Sequence[str], within_s: float = 
                 if not (part := link.recv(4096)):
                     break
                 answer += part
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return answer.startswith(_EXPECTED)

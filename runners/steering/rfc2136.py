@@ -33,7 +33,7 @@ class Rfc2136(ddns.Provider):
             has_port = server.count(":") == 1 or "]:" in server
             host, self._port = split_host_port(server) if has_port else (server, 53)
             self._host = str(ip_address(host))
-        except (AttributeError, ValueError):
+        except AttributeError, ValueError:
             raise SteeringError(Obstacle.INVALID, _EXPECTED) from None
         self.zone = self.domain
 
@@ -44,7 +44,7 @@ class Rfc2136(ddns.Provider):
             raise AuthenticationError
         try:
             response = dns.message.from_wire(wire, keyring=message.keyring, request_mac=message.mac)
-        except (dns.tsig.PeerError, dns.tsig.BadSignature):
+        except dns.tsig.PeerError, dns.tsig.BadSignature:
             raise AuthenticationError from None
         if not message.is_response(response):
             raise dns.query.BadResponse

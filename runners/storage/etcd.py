@@ -198,7 +198,7 @@ def _from_gateway(status: int, data: bytes) -> dict[str, Any] | None:
     """An answer of etcd's gateway; None for any other, such as a proxy's."""
     try:
         found = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(found, dict):
         return None

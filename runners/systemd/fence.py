@@ -32,7 +32,7 @@ def kill_signal(service: str) -> int:
         try:
             with open(f"{FILES}/{name}", errors="replace") as file:
                 return next(int(line.partition("=")[2]) for line in file if line.startswith("KillSignal="))
-        except (OSError, ValueError, StopIteration):
+        except OSError, ValueError, StopIteration:
             continue
     return signal.SIGTERM
 

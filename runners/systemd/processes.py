@@ -34,7 +34,7 @@ def supervisor_of(folder: Path, boot_id: str) -> str:
         shim = json.loads((folder / "state.json").read_text())["shim"]
     except FileNotFoundError:
         return ""
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return BUILT_IN  # damaged: processes may run all the same
     return BUILT_IN if shim["boot_id"].replace("-", "") == boot_id else ""
 

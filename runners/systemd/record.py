@@ -129,7 +129,7 @@ def read_record(folder: Path, boot_id: str) -> UnitRecord:
     """The record of an earlier host process; an empty one if the machine was switched off since."""
     try:
         record = msgspec.json.decode((folder / "systemd.json").read_bytes(), type=UnitRecord)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return UnitRecord(boot_id)
     return record if record.boot_id == boot_id else UnitRecord(boot_id)
 

@@ -50,5 +50,5 @@ def _kill(pid: int, wanted: set[bytes]) -> bool:
             return False
         os.kill(pid, signal.SIGKILL)
         return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return False

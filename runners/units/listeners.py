@@ -141,7 +141,7 @@ def _listeners(table: str, process: str = "self") -> list[tuple[str, str]]:
                 if fields[3] != _LISTENING:
                     break
                 found.append((fields[1], fields[9]))
-    except (OSError, StopIteration):
+    except OSError, StopIteration:
         pass  # a kernel without IPv6, or a process that has ended
     return found
 
@@ -179,7 +179,7 @@ def _sockets(pid: int) -> set[str]:
                 continue
             if target.startswith("socket:["):
                 found.add(target[len("socket:[") : -1])
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         pass
     return found
 

@@ -201,7 +201,7 @@ async def _exit_status(process: subprocess.Popen[bytes]) -> int:
     """Wait for a child without a thread: with pidfd_open(2) where Python and the kernel have it, else by polling."""
     try:
         handle = os.pidfd_open(process.pid)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         while (code := process.poll()) is None:  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(POLL_S)
         return code

@@ -70,7 +70,7 @@ class VolumeLocator:
         try:
             root, parts = self._locate(volume)
             parent, folder = _open_both(root, parts, create=False)
-        except (FileNotFoundError, NoVolume):
+        except FileNotFoundError, NoVolume:
             if not create:
                 raise NoVolume(f"volume {volume}: No such file or directory") from None
             if not volume.startswith("/"):

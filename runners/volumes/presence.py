@@ -151,7 +151,7 @@ def has_disappeared(base: Path, volume: str) -> bool:
 def _read(file: Path) -> dict[str, _Seen]:
     try:
         return msgspec.json.decode(file.read_bytes(), type=dict[str, _Seen])
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return {}
 
 

@@ -113,7 +113,7 @@ def _sight_of(path: str) -> _Sight | None:
         if stat.S_ISDIR(mode):
             with os.scandir(path) as entries:  # this triggers an automount, so the mount table is read afterwards
                 has_data = any(entry.name != "lost+found" for entry in entries)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return _Sight("")
     except OSError:
         return None
@@ -135,5 +135,5 @@ def _configured_mounts() -> list[str]:
 def _read(file: Path) -> dict[str, str]:
     try:
         return msgspec.json.decode(file.read_bytes(), type=dict[str, str])
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return {}

@@ -20,7 +20,7 @@ def _is_healthy(port: int) -> bool:
     try:
         with urlopen(f"http://127.0.0.1:{port}/health", timeout=5) as answer:
             return bool(json.load(answer)["health"] == "true")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

@@ -116,7 +116,7 @@ def ask_v2(world: World, request: V2) -> dict[str, Any]:
     try:
         node = json.loads(answer.text).get("node", {})
         world.last = int(node.get("modifiedIndex", world.last))
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         pass
     return view
 

@@ -64,7 +64,7 @@ class Stream:
         try:
             self._connection.request(method, target, body, headers)
             self._answer = self._connection.getresponse()
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             self.close()
             raise
         self.status = self._answer.status
@@ -79,7 +79,7 @@ class Stream:
             while line := self._answer.readline():
                 if line.strip():
                     return line.decode(errors="backslashreplace")
-        except (OSError, HTTPException, ValueError):
+        except OSError, HTTPException, ValueError:
             pass
         return None
 
@@ -166,7 +166,7 @@ class Server:
             except TimeoutError:
                 self._drop(member)
                 raise
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 self._drop(member)
                 if not kept or attempt == 2:
                     raise

@@ -54,7 +54,7 @@ def _group(leader: int) -> list[int]:
             continue
         try:
             state, _, group = (entry / "stat").read_text().rsplit(")", 1)[1].split()[:3]
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         if int(group) == leader and state not in "ZX":
             found.append(int(entry.name))

@@ -165,7 +165,7 @@ def read_release(data: bytes) -> None:
     """As a signed envelope, as trust and as a manifest."""
     try:
         record = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return
     for read in (
         lambda: release.verified(release.envelope(record), _trust()),

@@ -35,7 +35,7 @@ def signature(thing):
         return "()"  # a protocol's placeholder, which the first instance replaces
     try:
         parameters = inspect.signature(thing).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return ""
     plain = [p.replace(annotation=p.empty, default=p.empty if p.default is p.empty else ...) for p in parameters]
     return "async " * inspect.iscoroutinefunction(

@@ -86,7 +86,7 @@ def broken(name: str, old: str) -> str:
         ):
             return ""  # compiled code does not tell its parameters
         thing = attrgetter(path)(import_module(module))
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return f"{name} is gone"
     if isinstance(thing, OldMember):
         thing = getattr(resolve_name(PARTS[thing.part]), thing.name)

@@ -150,7 +150,7 @@ def processes_of(folder: Path) -> list[Process]:
             command = (entry / "cmdline").read_bytes()
             variables = (entry / "environ").read_bytes().split(b"\0")
             state = (entry / "stat").read_text().rsplit(")", 1)[1].split()[0]
-        except (OSError, IndexError):
+        except OSError, IndexError:
             continue
         mine = any(v == marked or v.startswith(marked + b"/") for v in variables)
         is_host = f"{folder}/".encode() in command and b"start" in command
@@ -163,7 +163,7 @@ def alive(pid: int) -> bool:
     """Whether a process runs (a zombie does not)."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0]
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return False
     return state not in "ZX"
 

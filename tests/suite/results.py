@@ -70,7 +70,7 @@ def _git(root: Path, *words: str) -> str:
     """Return the output of git.  It is empty outside a repository, and on a booted machine without git."""
     try:
         done = subprocess.run(["git", "--no-optional-locks", "-C", root, *words], capture_output=True, check=True)
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    except FileNotFoundError, subprocess.CalledProcessError:
         return ""
     return os.fsdecode(done.stdout)
 

@@ -167,7 +167,7 @@ class Stranger:
         try:
             while await asyncio.wait_for(self.reader.read(65536), PATIENCE_S):
                 pass
-        except (OSError, ssl.SSLError):
+        except OSError, ssl.SSLError:
             pass
         except TimeoutError:
             return False

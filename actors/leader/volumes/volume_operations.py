@@ -214,7 +214,7 @@ class _Run:
         problem = ""
         try:
             with_results = await self._do_work(stored, work)
-        except (NotWritten, _Outdated):
+        except NotWritten, _Outdated:
             raise
         except Exception as error:
             report_if_defect(error)

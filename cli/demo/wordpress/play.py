@@ -96,7 +96,7 @@ def _cluster(folder: Path) -> Iterator[lab.Cluster]:
     _remove_files(folder, "*.log")
     try:
         yield cluster
-    except (Exception, SystemExit):
+    except Exception, SystemExit:
         cluster.save_logs()
         if any(folder.glob("*.log")):
             print(f"the logs of the machines are in {folder}")

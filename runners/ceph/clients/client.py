@@ -106,6 +106,6 @@ def is_local(address: str) -> bool:
         host = ipaddress.ip_address(address.rpartition(":")[0].strip("[]"))
         with socket.socket(socket.AF_INET6 if host.version == 6 else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.bind((str(host), 0))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True

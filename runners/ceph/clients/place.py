@@ -60,7 +60,7 @@ class Place:
         """The record of a client that was made since the machine booted."""
         try:
             record = msgspec.json.decode((self.runtime / "client.json").read_bytes(), type=ClientRecord)
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError, msgspec.DecodeError:
             return None
         return record if record.boot == boot_id() else None
 

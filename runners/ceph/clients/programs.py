@@ -56,7 +56,7 @@ class Programs:
             child = _spawn(("setpriv", "--pdeathsig=KILL", *argv), source, output, errors)
             try:
                 self._wait_for_exit(child, f"{name} did not finish", timeout_s)
-            except (StorageError, OSError):
+            except StorageError, OSError:
                 child.kill()
                 self._hung[argv] = child
                 _reap(child)

@@ -151,7 +151,7 @@ class CephVolumes(Replicated):
             try:
                 record.address = _CLIENTS[volume.kind, record.in_kernel](self._helper, place, record).connect()
                 place.save(record)
-            except (StorageError, OSError):
+            except StorageError, OSError:
                 with suppress(StorageError):  # nobody can fence it, so let it close its session
                     if volume.kind == "shared" and mount_at(place.source):
                         self._detach(place, force=False)

@@ -72,7 +72,7 @@ def test_what_is_accepted_leaves_the_protected_fields_unchanged(text: str, is_ma
         content = "".join(lines)
         try:
             submit(stored, content)
-        except (Forbidden, UnitFileError):
+        except Forbidden, UnitFileError:
             continue
         accepted += 1
         for candidate in readings.candidates(TEMPLATE, content):

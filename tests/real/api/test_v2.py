@@ -45,7 +45,7 @@ class LongPoll:
                 if line.strip():
                     self.lines.append(json.loads(line))
             self.ended = True
-        except (OSError, ValueError, AttributeError):
+        except OSError, ValueError, AttributeError:
             pass  # closed because the test is over
 
     def first(self) -> dict[str, Any]:

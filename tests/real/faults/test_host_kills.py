@@ -81,7 +81,7 @@ class Victim:
             try:
                 self.cluster.ask(f"unit.{verb}", 3.0, units=[unit], no_block=True)
                 self.asked += 1
-            except (RemoteError, ClientTimeout, UnreachableError, SystemExit):
+            except RemoteError, ClientTimeout, UnreachableError, SystemExit:
                 self.cluster.close()
             time.sleep(self.random.uniform(0.05, 0.6))
 

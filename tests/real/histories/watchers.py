@@ -43,7 +43,7 @@ class Watcher:
                 self._open()
             else:
                 self._read(self._connection)
-        except (OSError, StatusError):
+        except OSError, StatusError:
             self.close()
             time.sleep(_READ_S)
 

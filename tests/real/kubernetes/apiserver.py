@@ -99,7 +99,7 @@ class Client:
         try:
             self._connection.request(method, path, None if body is None else json.dumps(body).encode(), self._headers)
             return self._connection.getresponse()
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             self.close()
             raise
 

@@ -108,7 +108,7 @@ class User:
     def _request(self, method: str, target: str, body: Any = None) -> tuple[int, Any]:
         try:
             answer = self._client.request(method, f"{target}timeout={self._random.choice(_TIMEOUTS)}", body)
-        except (OSError, HTTPException):  # the server hangs up if the timeout ends while it responds
+        except OSError, HTTPException:  # the server hangs up if the timeout ends while it responds
             self._client.close()
             return 504, None
         assert answer.status in (200, 201, *_REFUSED, *_UNAVAILABLE), f"{method} {target}: {answer.text}"

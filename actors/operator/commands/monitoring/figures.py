@@ -206,7 +206,7 @@ async def _ask(
     for machine, answer in zip(asked, await call.on_all([(m, command) for m in asked], seconds), strict=True):
         try:
             parts.append((machine, msgspec.msgpack.decode(answer, type=Part)))
-        except (TypeError, ValueError, msgspec.DecodeError, RecursionError):
+        except TypeError, ValueError, msgspec.DecodeError, RecursionError:
             continue  # an error in place of the answer, or an agent's nonsense
         await call.actor.sleep(0)
     if missing := sorted(map(fleet.machine_name, set(machines) - {machine for machine, _ in parts})):

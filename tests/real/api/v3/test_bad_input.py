@@ -128,7 +128,7 @@ def test_oversized_requests_are_refused_with_the_limit(peers: Peers) -> None:
     assert (answer.status, answer.json()["error"]) == (400, "etcdserver: request is too large")
     try:
         assert peers.ask(0, "POST", "/v3/kv/put", b"x" * (11 * 1024 * 1024)).status == 413
-    except (BrokenPipeError, ConnectionResetError):
+    except BrokenPipeError, ConnectionResetError:
         pass  # refused while it was still being sent
     puts = [{"request_put": {"key": b64(f"many/{n}"), "value": ""}} for n in range(129)]
     answer = peers.v3(0, "kv/txn", {"success": puts})
@@ -165,7 +165,7 @@ def test_no_transaction_crashes_the_cluster(lone: Peers) -> None:
     read = {"request_range": {**ALL, "limit": str(2**63)}}
     try:
         lone.v3(0, "kv/txn", {"success": [{"request_put": {"key": b64("a"), "value": ""}}, read]})
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         pass  # what counts is whether anybody is served afterwards
     lone.kill(0)
     lone.start(0)
