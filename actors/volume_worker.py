@@ -23,7 +23,6 @@ from msgspec.structs import replace
 from fleet._disk_limits import backup_reserve
 from fleet.storage.snapshots import Snapshots, of_storage
 from fleet.volumes.pauses import Pauses
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.actor import Actor, handles
 from kernel.backups import ListingProgress, Repository, Snapshot
@@ -506,6 +505,3 @@ def _change_snapshots(storage: Replicated, request: ChangeSnapshots) -> Snapshot
     if request.take:
         storage.take_snapshot(request.volume, request.take)
     return of_storage(storage.snapshots(request.volume) if request.lists else ())
-
-
-keep_old_names(globals())

@@ -12,8 +12,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from kernel._aliases import keep_old_names
-
 from .commands import AuthView
 from .keyspace import OWN_PREFIX, Keyspace, StoreError, prefix_end
 
@@ -336,6 +334,3 @@ _VERBS: dict[str, Any] = {
     "enable": _enable,
     "disable": _disable,
 }
-
-
-keep_old_names(globals())

@@ -18,8 +18,6 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from kernel._aliases import keep_old_names
-
 from .messages import Kind, Message
 from .raftlog import Entry, RaftLog
 
@@ -174,6 +172,3 @@ def _extended(record: LogRecord, first: int, entries: tuple[Entry, ...]) -> LogR
             spans.append((first + offset, term))
     size = record.size + sum(len(entry[2]) for entry in entries)
     return replace(record, last=first + len(entries) - 1, spans=tuple(spans), size=size)
-
-
-keep_old_names(globals())

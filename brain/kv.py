@@ -8,8 +8,6 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
-from kernel._aliases import keep_old_names
-
 from .commands import (
     DELETE,
     PUT,
@@ -560,6 +558,3 @@ def revoke_leases(store: Keyspace, leases: list[int], outer: bool = False) -> di
         for key in sorted(held.keys):
             store.erase(key)
     return {"revision": store.commit(), "revoked": gone}
-
-
-keep_old_names(globals())

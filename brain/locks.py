@@ -22,8 +22,6 @@ from msgspec import UNSET, Struct, UnsetType, to_builtins
 from msgspec import json as typed_json
 from msgspec.structs import replace
 
-from kernel._aliases import keep_old_names
-
 from .commands import Command, LockView
 from .keyspace import OWN_PREFIX, Keyspace, StoreError, prefix_end
 
@@ -456,6 +454,3 @@ def _alive_in(store: Keyspace) -> set[str]:
         except ValueError, KeyError, TypeError:  # an invalid record must not stop a peer
             names.add(key[len(prefix) :].decode("utf-8", "replace"))
     return names
-
-
-keep_old_names(globals())

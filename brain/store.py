@@ -11,8 +11,6 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kernel._aliases import keep_old_names
-
 from . import auth, commands, kv, locks, tree
 from .image import Image
 from .keyspace import OWN_PREFIX, Change, Event, Item, Keyspace, StoreError, TreeNote, prefix_end
@@ -138,6 +136,3 @@ COMMANDS: dict[str, CommandHandler] = {
     commands.V2_DELETE: CommandHandler(tree.delete, (text, flag, flag)),
     commands.V2_CAD: CommandHandler(tree.compare_and_delete, (text, optional(data), number)),
 }
-
-
-keep_old_names(globals())

@@ -18,7 +18,6 @@ from host._version import VERSION
 from host.data_directory import check_data, check_not_alone
 from host.membership import HostError, Membership, lock_directory
 from host.store_only import StoreOnly
-from kernel._aliases import keep_old_names
 
 from .etcd_flags import api, history, logs, member, parsing, tls
 from .etcd_flags.table import EFFECTIVE
@@ -97,6 +96,3 @@ def main() -> None:
     except HostError as error:
         print(f"etcd: {error}", file=sys.stderr)
         raise SystemExit(1) from None
-
-
-keep_old_names(globals())

@@ -9,7 +9,6 @@ from importlib import import_module
 import click
 
 from fleet.version import VERSION
-from kernel._aliases import keep_old_names
 from runners.machine import garbage_collector
 from transport.client import ClientTimeout, UnreachableError
 
@@ -163,8 +162,6 @@ def _not_unicode(text: str) -> str:
     places = (number for number, word in odd if word in text or text in word)
     return next((f"argument {number}" for number in places), "a file name or a variable")
 
-
-keep_old_names(globals())
 
 if __name__ == "__main__":
     main()

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
 
 from actors.operator.command import Command
-from kernel._aliases import keep_old_names
 from kernel.errors import Exit, Failed, outcome_of
 from transport.client import Client, ClientTimeout, Credentials, UnansweredError, UnreachableError
 from transport.context import Context, ContextError
@@ -439,6 +438,3 @@ def follow(show: Callable[[], None], again: bool, interval: float = 1.0) -> None
 def default_dir() -> str:
     """Where a local cluster lives unless ``--dir`` says otherwise."""
     return os.environ.get("ARGOSY_DIR", ".argosy")
-
-
-keep_old_names(globals())

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kernel._aliases import keep_old_names
-
 from .records import Run
 from .service_types import UNHEALTHY
 
@@ -22,6 +20,3 @@ def delay(runs: Sequence[Run], now: float) -> float:
     """
     healed = sum(run.result == UNHEALTHY and now - run.ended < _FORGOTTEN_S for run in runs)
     return _FIRST_DELAY_S * 2.0 ** (healed - 1) if healed else 0.0
-
-
-keep_old_names(globals())

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from kernel._aliases import keep_old_names
 from kernel.actor import Actor, Timer, handles
 from kernel.errors import ArgosyError
 from kernel.mailbox import Promise
@@ -329,6 +328,3 @@ class Relay(Actor):
             if relayed.asker is None and self.now() - relayed.used > ABANDONED_S:
                 relayed.bytes.cut_off(relayed.client, f"abandoned_s: it has not asked for more in {ABANDONED_S:g} s")
                 self.drop(relayed)
-
-
-keep_old_names(globals())

@@ -14,7 +14,6 @@ from pathlib import Path
 from actors.operator.verbs import identity as identity_verbs
 from actors.replica.messages import ReplicaStatus
 from gateway.http.tls import PROTOCOLS, ClientTls
-from kernel._aliases import keep_old_names
 from transport import ca
 from transport.identity import IdentityFolder
 from transport.tls import IdentityError, write_private
@@ -116,6 +115,3 @@ class ServerCertificate:
         validity = ca.validity(certificate)
         write_private(self._identity.folder / _FILE_NAME, certificate)
         return validity
-
-
-keep_old_names(globals())

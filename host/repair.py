@@ -7,7 +7,6 @@ import time
 from pathlib import Path
 
 from actors.replica.messages import ForwardedChange
-from kernel._aliases import keep_old_names
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -59,6 +58,3 @@ def force_new_cluster(folder: Path, membership: Membership) -> Recovered | None:
     if config.everyone == {membership.machine}:
         return None
     return start_over(folder, membership, store, dict(config.info)[membership.machine], secrets.token_hex(16))
-
-
-keep_old_names(globals())

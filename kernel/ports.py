@@ -12,7 +12,6 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kernel.errors import ArgosyError
 
-from ._aliases import keep_old_names
 from .backups import ListingProgress, Repository, Snapshot
 from .boot_record import BootRecord
 from .errors import ExpectedError
@@ -470,6 +469,3 @@ class Etcd(Protocol):
 
     def keep_alive(self, lease: int, done: Callable[[bool | None, Any], None]) -> None:
         """Renew a lease; false if it has ended."""
-
-
-keep_old_names(globals())

@@ -32,7 +32,6 @@ from typing import Any, NamedTuple
 if not __package__:  # started by its path; the directory with ``runners`` comes last, after the standard library
     sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
-from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 from kernel.unix_http import UnixConnection
 from runners.fence import FENCE_S_MAX, KILL_POLL_S, LeaseFile, Stage, boottime
@@ -417,8 +416,6 @@ def main() -> None:
     threading.Thread(target=_take_office, args=(lock, lease_path, ready), daemon=True).start()
     guard.run()
 
-
-keep_old_names(globals())
 
 if __name__ == "__main__":
     main()

@@ -101,7 +101,6 @@ ADAPTERS = {
     "kernel/unix_http.py",
 }
 PURE_KERNEL = {
-    "_aliases",
     "backups",
     "boot_record",
     "findings",
@@ -418,14 +417,11 @@ def test_every_module_says_what_it_is_for(package: str) -> None:
 def test_no_file_is_unused() -> None:
     """Each module is imported by another one, or is an entry point."""
     entry_points = {
-        "actors.network._retired",
-        "cli.apps._retired",
         "argosy.__main__",
         "cli.main",
         "cli.etcd",
         "cli.provision.image_package",
         "cli.apps.backups.__main__",
-        "fleet.apps._retired",
         "host.backup",
         "host.removal",
         "runners.backup.tracer",

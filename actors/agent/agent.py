@@ -20,7 +20,6 @@ from msgspec.structs import replace
 from brain.store import Event, Item, StoreError
 from fleet.cluster._standby import servers
 from fleet.cluster.leases import LEASE_S, RENEW_SHARE, FleetSize
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.actor import Actor, handles
 from kernel.errors import CodedError, ExpectedError
@@ -643,6 +642,3 @@ class Agent(Actor):
                 pause_s = AGAIN_S
                 self._follows.accept(watch)
                 self._follows.deliver(watch, events)
-
-
-keep_old_names(globals())

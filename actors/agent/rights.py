@@ -75,7 +75,6 @@ from fleet.records._sides import unit_of
 from fleet.storage.cluster import CLIENT_KEY, STORAGE
 from fleet.unitfile import names, parser, secrets
 from fleet.updates.rounds import ROUND
-from kernel._aliases import keep_old_names
 from transport.handshake import AGENT
 
 from ..store_client import to_json
@@ -568,6 +567,3 @@ def _check_lock(name: str, lock: LockView) -> None:
         raise NotAllowed(f"machine {name} may use the lock only for itself")
     if lock.arguments.get("force"):
         raise NotAllowed("an agent may not release a lock by force")
-
-
-keep_old_names(globals())

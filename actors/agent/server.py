@@ -20,7 +20,6 @@ from fleet.apps.synced import for_agents
 from fleet.cluster.leases import FleetSize, is_large_fleet
 from fleet.files.records import version_in
 from fleet.records import AGENTS, REMOVED, AgentRecord
-from kernel._aliases import keep_old_names
 from kernel.actor import handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
@@ -367,6 +366,3 @@ _SERVES: dict[type, Callable[[AgentServer, str, Any], Awaitable[Any]]] = {
     KeepAlive: AgentServer._keep_alive,
     TimeToLive: AgentServer._time_to_live,
 }
-
-
-keep_old_names(globals())

@@ -22,7 +22,6 @@ from fleet.events.rows import COMMAND, EventRow, Level, Note, template_of
 from fleet.ingress import certificates
 from fleet.operations import SOURCES
 from fleet.records import ALIVE, AUDIT, MACHINES, STATES, UNITS, AuditEntry, MachineRecord, UnitRecord, key_of
-from kernel._aliases import keep_old_names
 
 from ..replica.state import Replica
 
@@ -204,6 +203,3 @@ _KINDS: dict[bytes, tuple[Callable[[bytes], Any], Callable[..., Descriptions]]] 
 }
 #: Certificate orders have no events: a host's open port shows those, and must not name sites.
 _OTHER_OPERATIONS = tuple(prefix for prefix in SOURCES if prefix not in _KINDS and prefix != certificates.ORDERS)
-
-
-keep_old_names(globals())

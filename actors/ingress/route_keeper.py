@@ -19,7 +19,6 @@ from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
 from fleet.records import UNITS, Desired, key_of, name_in
 from fleet.unitfile.ingress.routes import is_stream, tcp_port
-from kernel._aliases import keep_old_names
 from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
@@ -204,6 +203,3 @@ class RouteKeeper(LeaderActor):
         app = self.items(APPS).get(key_of(APPS, _application_of(record.service)))
         record = replace(record, maintenance=None if is_stream(route) else _page_of(app))
         return commands.put(key_of(ROUTES, route), record.dump()) if record != current else None
-
-
-keep_old_names(globals())

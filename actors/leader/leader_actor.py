@@ -18,7 +18,6 @@ from typing import Any, ClassVar, NamedTuple
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, StoreError
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.actor import Timer, handles
 from kernel.errors import ExpectedError
@@ -261,6 +260,3 @@ class LeaderActor(StoreClient):
             except Exception as error:  # the disks of a quorum are still slow or full
                 report_if_defect(error)
                 await self.sleep(RETRY_S)
-
-
-keep_old_names(globals())

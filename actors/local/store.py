@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 from brain import commands
 from brain.commands import Command, Compare, Operation
 from brain.store import Item, prefix_end
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.mailbox import Promise
 from kernel.turns import Turns
@@ -124,6 +123,3 @@ class BatchWriter:
         else:
             for answer in batch.answers:
                 answer.reply(revision)
-
-
-keep_old_names(globals())

@@ -26,7 +26,6 @@ from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, Netw
 from fleet.network.records import names_in_member_key
 from fleet.network.seal import VirtualAddresses
 from fleet.workloads import Containers
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.actor import Ref, Timer, handles
 from kernel.mailbox import Promise
@@ -451,6 +450,3 @@ class Attachments(StoreClient):
         """Whether the copy of each of its networks has come as far as the container's own record."""
         records = self._records_of(attachment)
         return all(self._followed[network].own.get(key) == value for network, key, value in records)
-
-
-keep_old_names(globals())

@@ -34,7 +34,6 @@ from fleet.network.services import (
 )
 from fleet.records import UNITS, key_of, name_in
 from fleet.unitfile import parser
-from kernel._aliases import keep_old_names
 from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
@@ -222,6 +221,3 @@ def _claim(unit: str, content: str) -> Claim | None:
     except ValueError:  # a timer, or a file that another version has accepted
         return None
     return services.claim_of(spec, sibling)
-
-
-keep_old_names(globals())

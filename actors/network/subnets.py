@@ -10,7 +10,6 @@ from fleet.network.records import CONFIG, FURTHER_ALLOWED, PEERS, SUBNETS, Netwo
 from fleet.network.subnets import allocate, extend, load_peer
 from fleet.records import MACHINES, key_of, name_in
 from fleet.version import ADDS_SUBNETS, is_older, version_of
-from kernel._aliases import keep_old_names
 
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 
@@ -76,6 +75,3 @@ class SubnetAllocator(LeaderActor):
 def _is_older(machine: Item) -> bool:
     """Return whether the host in a machine's record knows no further subnets."""
     return is_older(version_of(machine.value), ADDS_SUBNETS)
-
-
-keep_old_names(globals())

@@ -24,7 +24,6 @@ from brain.commands import Compare, Operation
 from brain.store import Store
 from fleet.apps.rehearsals.records import Sponsor
 from fleet.records import Access, Role
-from kernel._aliases import keep_old_names
 from kernel.backups import ListingProgress
 from kernel.errors import BadRequest, Missing
 from kernel.question import AskTimeout
@@ -288,6 +287,3 @@ class Definition(Generic[A]):
 def plain(value: Any) -> Any:
     """Convert records to the dictionaries that clients get."""
     return msgspec.to_builtins(value, builtin_types=(bytes,))
-
-
-keep_old_names(globals())

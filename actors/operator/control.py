@@ -14,7 +14,6 @@ from typing import Any, TypeAlias
 
 from fleet._output import resolved_in
 from fleet.unitfile import names, syntax
-from kernel._aliases import keep_old_names
 from kernel.actor import handles
 from kernel.errors import BadRequest
 from transport.router import FromAgent, FromClient, Router
@@ -258,6 +257,3 @@ def _names_checked() -> Iterator[None]:
         yield
     except (syntax.UnitFileError, names.NameError_) as error:
         raise BadRequest(str(error)) from None
-
-
-keep_old_names(globals())

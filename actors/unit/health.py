@@ -7,7 +7,6 @@ from collections.abc import Callable
 
 from fleet.unitfile.spec import HealthCheck, UnitSpec
 from fleet.workloads import Probe
-from kernel._aliases import keep_old_names
 from kernel.turns import Turns
 
 from ..ports import Ports
@@ -107,6 +106,3 @@ class Health:
             lambda done: self._ports.processes.probe(probe, lambda passed, detail: done((passed, detail), None))
         )
         return found
-
-
-keep_old_names(globals())

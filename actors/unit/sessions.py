@@ -9,7 +9,6 @@ from typing import Any
 from fleet.sessions import Connect
 from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import Ended, Event, Failed, Hello, Session, Started
-from kernel._aliases import keep_old_names
 from kernel.actor import Timer
 from kernel.errors import ArgosyError, CodedError
 from kernel.mailbox import Promise
@@ -187,6 +186,3 @@ class Sessions:
                 self._end_session(name)
             opened.session.close()
         self._open.clear()
-
-
-keep_old_names(globals())

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from fleet.recovery import End, Found, Notes
 from fleet.workloads import Ended, Event, Failed, Handle, Hello, Lost, Runner, Started
-from kernel._aliases import keep_old_names
 
 
 class Link(Enum):
@@ -117,6 +116,3 @@ def as_step(event: Event) -> Event:
         ends = {end.step: replace(end, main=False) for end in event.ends.values()}
         return replace(event, processes=processes, ends=ends)
     return replace(event, main=False) if isinstance(event, (Started, Failed, Ended)) else event
-
-
-keep_old_names(globals())

@@ -6,7 +6,6 @@ import logging
 from collections.abc import Iterable
 
 from fleet.updates.release import Statement
-from kernel._aliases import keep_old_names
 from kernel.ports import Slots
 from kernel.turns import Turns
 from transport.router import Router
@@ -78,6 +77,3 @@ class Download:
         self.staged = image.manifest
         self.progress = ""
         await in_slots(self._turns, self._slots, lambda: self._slots.tidy(published))
-
-
-keep_old_names(globals())

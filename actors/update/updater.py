@@ -26,7 +26,6 @@ from fleet.updates.policy import extra_probing_s
 from fleet.updates.release import Statement
 from fleet.updates.rounds import INSTALL_S, RETURN_S, VERDICT_S
 from fleet.updates.states import Decision, Facts, Step
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.actor import Ref, handles
 from kernel.boot_record import LEFT, BootRecord
@@ -546,6 +545,3 @@ class Updater(StoreClient):
             if result.result != "failed" or manifest in self._boot.bad or manifest == newest
         ]
         return dict(kept[-RESULTS_MAX:])
-
-
-keep_old_names(globals())

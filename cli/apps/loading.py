@@ -22,7 +22,6 @@ from fleet.apps.records import Provenance, Reading
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import GUARDS_DATA, STORES_CHOICES, VERSION, is_older
-from kernel._aliases import keep_old_names
 
 from ..files.imports import fill_volumes, imports_of
 from ..files.secret_versions import pin_secrets
@@ -300,6 +299,3 @@ def prepare_release(
 def notes(project: Project) -> list[str]:
     """Return the notes and warnings of a project's translation, as lines for its plan."""
     return [note.line for note in project.notes]
-
-
-keep_old_names(globals())

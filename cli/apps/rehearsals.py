@@ -17,7 +17,6 @@ from fleet.apps.rehearsals.records import Outcome, Probe, Purpose, Rehearsals, R
 from fleet.images.names import shortened
 from fleet.troubles.rehearsals import about_proof
 from fleet.version import CLONES_APPLICATIONS
-from kernel._aliases import keep_old_names
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -275,6 +274,3 @@ def drills(session: ClientSession, name: str) -> tuple[dict[str, float | None], 
     for run in (run for run in record.runs if run.backup and run.outcome in (Outcome.VERIFIED, Outcome.FAILED)):
         found[run.backup] = run.ended if run.outcome is Outcome.VERIFIED else None
     return found, about_proof(name, record)
-
-
-keep_old_names(globals())

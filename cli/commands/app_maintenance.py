@@ -14,7 +14,6 @@ from actors.operator.verbs.app import MaintenanceArguments, MaintenanceState
 from fleet.apps.maintenance import off_command
 from fleet.ingress.maintenance_page import PAGE_BYTES_MAX, RETRY_AFTER_S, RETRY_AFTER_S_MAX
 from fleet.unitfile import syntax
-from kernel._aliases import keep_old_names
 
 from ..output.show import Answer
 from ..session import USAGE, ClientSession, die
@@ -114,6 +113,3 @@ def maintenance_set(session: ClientSession, /, name: str, **options: Any) -> Ans
     page = "its own page" if state.has_own_page else "the default page"
     text = f"in maintenance, {name} answers with {page} and Retry-After: {state.retry_after_s}"
     return Answer(msgspec.to_builtins(state), text)
-
-
-keep_old_names(globals())

@@ -12,8 +12,6 @@ import io
 import sys
 from typing import TYPE_CHECKING, TextIO
 
-from kernel._aliases import keep_old_names
-
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
@@ -83,6 +81,3 @@ def terminal_of(stream: TextIO) -> TextIO | None:
     """The terminal behind a protected stream, for code that may send control sequences."""
     shown = getattr(stream, "buffer", None)
     return shown.terminal if isinstance(shown, _Shown) else None
-
-
-keep_old_names(globals())

@@ -12,8 +12,6 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from kernel._aliases import keep_old_names
-
 from ..files.layout import synced_versions
 from ..files.records import owner_of
 from ..images.names import may_be_id
@@ -405,6 +403,3 @@ def _powers(inner: ContainerSpec, harmless: Collection[str] = ()) -> list[str]:
         *(["a privileged hook, and so control"] if inner.has_privileged_hook else []),
         *(f"a {key}= with a variable" for key in sorted(inner.late_keys & _NEEDED_EARLY)),
     ]
-
-
-keep_old_names(globals())

@@ -7,8 +7,6 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from kernel._aliases import keep_old_names
-
 from ..causes import Cause, cause_of_old_message
 from ..ingress.maintenance_page import MaintenancePage
 from ..records import Record, RolloutPolicy, UnitRecord, key_of
@@ -475,6 +473,3 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     def reading_of(self, number: int) -> Reading | None:
         """How the Compose file of a release was read, if that is known."""
         return next((release.reading for release in self.releases if release.number == number), None)
-
-
-keep_old_names(globals())

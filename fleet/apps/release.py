@@ -18,8 +18,6 @@ from dataclasses import replace as replace_field
 
 from msgspec.structs import replace
 
-from kernel._aliases import keep_old_names
-
 from ..causes import Cause, cause_of_pull
 from ..deploy._replacement import (
     CALM_S,
@@ -660,6 +658,3 @@ def _is_awaited(part: Part, seen: Seen) -> bool:
 def is_at_work(part: Part, seen: Seen) -> bool:
     """Return whether a part is a job that is running with another unit file, so that an update would interrupt it."""
     return part.is_job and any(run.is_starting and run.state.version != part.hash for run in seen.runs.values())
-
-
-keep_old_names(globals())

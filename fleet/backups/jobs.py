@@ -9,7 +9,6 @@ import re
 from dataclasses import dataclass
 from enum import Enum
 
-from kernel._aliases import keep_old_names
 from kernel.errors import ExpectedError
 
 from ..volumes import usage
@@ -186,6 +185,3 @@ class BackupJob:
 def host_name(volume: str, series: str, is_dump: bool) -> str:
     """restic's host name of a backup.  Version 0.3.0 restores and deletes only those that have the volume's name."""
     return " ".join([volume, *([f"series={series}"] if series else []), *(["dump"] if is_dump else [])])
-
-
-keep_old_names(globals())

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-from kernel._aliases import keep_old_names
-
 
 def about_missing_credentials(address: str) -> str:
     """Return what to use in place of a kind of repository whose credentials Argosy does not pass to restic."""
@@ -19,6 +17,3 @@ def about_missing_credentials(address: str) -> str:
     if kind in ("azure", "gs", "swift"):
         return f"Argosy has no secrets for {kind}: addresses; use the provider's S3 endpoint, or an rclone: address"
     return ""
-
-
-keep_old_names(globals())

@@ -8,8 +8,6 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from kernel._aliases import keep_old_names
-
 from ..apps.data_jobs import PROGRAM, WHOLE_CLUSTER
 from ..apps.records import Window
 from ..records import Record
@@ -180,6 +178,3 @@ def _unit(description: str, repository: str, arguments: str, more: str) -> str:
         fact=STORE_FACT,
         secrets="\n".join(f"Secret={name},type=env,target={variable}" for name, variable in secrets),
     )
-
-
-keep_old_names(globals())

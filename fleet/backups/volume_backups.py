@@ -12,7 +12,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from kernel._aliases import keep_old_names
 from kernel.backups import AHEAD, Repository, Snapshot
 
 from .._url_passwords import password_in, scrubbed
@@ -325,6 +324,3 @@ def _shell(script: str) -> str:
     """The command line that runs a script, whose line breaks count as spaces."""
     lines = script.replace("$", "$$").replace("%", "%%").split("\n")
     return "/bin/sh -c '" + " \\\n".join(map(str.lstrip, lines)) + "'"  # the dialects differ about indentation
-
-
-keep_old_names(globals())

@@ -5,8 +5,6 @@ from __future__ import annotations
 import posixpath
 from dataclasses import dataclass, field
 
-from kernel._aliases import keep_old_names
-
 from ..apps.choices import Choice, ChoiceKey
 from ..apps.project import Import, WritablePath, slug
 from ..unitfile.container.private_keys import PrivateKey
@@ -176,6 +174,3 @@ class Context:
 def _relative(path: str, start: str) -> str:
     found = posixpath.relpath(path, start)
     return found if found.partition("/")[0] in (".", "..") else f"./{found}"
-
-
-keep_old_names(globals())

@@ -6,8 +6,6 @@ import posixpath
 import re
 from collections.abc import Iterable
 
-from kernel._aliases import keep_old_names
-
 from ..volumes import of_images
 from ..volumes._machine_paths import is_engine_socket, is_within
 from .model import Mount
@@ -73,6 +71,3 @@ def is_of_database(image: str, target: str) -> bool:
 def is_meeting_place(path: str) -> bool:
     """Whether services that write to this path of the machine mean to reach each other there."""
     return path not in _MEETING_PLACES and any(is_within(path, folder) for folder in _MEETING_PLACES)
-
-
-keep_old_names(globals())

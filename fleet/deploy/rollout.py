@@ -15,8 +15,6 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from kernel._aliases import keep_old_names
-
 from ..causes import Cause
 from ..records import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord
 from ..records.rollouts import RolloutFailure
@@ -509,6 +507,3 @@ def _describe_waiting(units: list[str], targets: Mapping[str, Target], now: floa
     if delayed:
         message += f" ({delayed}: {targets[delayed].reason})"
     return message
-
-
-keep_old_names(globals())

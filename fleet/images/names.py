@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import re
 
-from kernel._aliases import keep_old_names
-
 from .. import _own_registry
 
 CLUSTER = _own_registry.CLUSTER
@@ -99,6 +97,3 @@ def local_digest(name: str) -> str:
 def shortened(text: str) -> str:
     """A text with abbreviated digests.  A whole one gives access to an image, so states of units must not show it."""
     return re.sub(r"\b([0-9a-f]{12})[0-9a-f]{52}\b", r"\1", text)
-
-
-keep_old_names(globals())

@@ -12,7 +12,6 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
-from kernel._aliases import keep_old_names
 from kernel.host_port import join_host_port
 
 from ..unitfile.ingress.route_options import H2C, NO_OPTIONS, PROXY, SECONDS_MAX
@@ -474,6 +473,3 @@ backend challenges
   http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{thumbprint}" if is_token
   http-request return status 404 content-type text/plain string "404 Not Found: not a token of ACME\\n"
 """
-
-
-keep_old_names(globals())

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from kernel._aliases import keep_old_names
-
 from ..records import Record, key_of
 from ..unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
 from ..unitfile.ingress.routes import Tls
@@ -73,6 +71,3 @@ def confirmations_prefix(machine: str, unit: str) -> bytes:
 def confirmation_key(machine: str, unit: str, ingress: str) -> bytes:
     """The key under which the machine ``ingress`` confirms; that machine deletes it once the withdrawal is over."""
     return key_of(CONFIRMATIONS, machine, unit, ingress)
-
-
-keep_old_names(globals())

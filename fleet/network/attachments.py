@@ -13,7 +13,6 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import Protocol
 
-from kernel._aliases import keep_old_names
 from kernel.host_port import is_loopback
 
 from ..records import Record, key_of
@@ -271,6 +270,3 @@ def is_valid(record: MemberRecord) -> bool:
     return (
         confined and len(record.aliases) <= networks.ALIASES_MAX and all(map(networks.ALIAS.fullmatch, record.aliases))
     )
-
-
-keep_old_names(globals())

@@ -13,8 +13,6 @@ from dataclasses import dataclass, field
 from enum import Enum
 from graphlib import CycleError, TopologicalSorter
 
-from kernel._aliases import keep_old_names
-
 from ..records import Desired, StateRecord, UnitRecord
 from ..unitfile import names
 from ..unitfile._relations import RESTART_WITH, START_ORDER
@@ -335,6 +333,3 @@ def _naming(specs: Mapping[str, UnitSpec], keys: tuple[str, ...]) -> dict[str, l
             for other in spec.related.get(key, ()):
                 found.setdefault(other, []).append(unit)
     return found
-
-
-keep_old_names(globals())

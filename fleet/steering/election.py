@@ -6,8 +6,6 @@ from collections.abc import Collection, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
-from kernel._aliases import keep_old_names
-
 from ..machine_verdict import MachineVerdict
 from ..network._public_addresses import is_public
 from .ports import Assignment, Obstacle, Server, SteeringError
@@ -142,6 +140,3 @@ def lack_of_servers(holder: Holder, names: Mapping[str, str], reasons: Mapping[s
         f"{', '.join(sorted(unable))} cannot hold the floating address: no single server in the token's project "
         "and in the address's region has the same IP address"
     )
-
-
-keep_old_names(globals())

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from decimal import Decimal
 
-from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError
 
 from . import legacy
@@ -260,6 +259,3 @@ def specifiers(value: str, table: Callable[[str], str | None]) -> str:
         return found
 
     return re.sub(r"%([%A-Za-z0-9])", replace, value)
-
-
-keep_old_names(globals())

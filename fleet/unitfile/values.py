@@ -7,8 +7,6 @@ import math
 import re
 import signal
 
-from kernel._aliases import keep_old_names
-
 from . import syntax
 from .spec import Output
 
@@ -223,6 +221,3 @@ def health_check(value: str) -> tuple[str, str]:
     if not value.startswith("exec:"):
         raise ValueError(f"{value!r} is not http://:PORT/path, tcp://:PORT or exec:COMMAND")
     return "exec", value.removeprefix("exec:").strip()
-
-
-keep_old_names(globals())

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from kernel._aliases import keep_old_names
-
 from ..records import MachineRecord
 from ..records.updates import Drift
 
@@ -34,6 +32,3 @@ def _identity(machine: MachineRecord) -> str:
 
 def _describe(machine: MachineRecord) -> str:
     return f"{machine.version} ({machine.system[:8]})" if machine.system else machine.version
-
-
-keep_old_names(globals())

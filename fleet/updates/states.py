@@ -9,8 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from kernel._aliases import keep_old_names
-
 from ..records.updates import State
 
 
@@ -212,6 +210,3 @@ def probe_or_quarantine(facts: Facts) -> Decision:
     if facts.verdict:
         return Decision(State.SETTLING, facts.verdict, Step.QUARANTINE)
     return Decision(State.SETTLING, f"probing: {facts.probing}", Step.PROBE)
-
-
-keep_old_names(globals())

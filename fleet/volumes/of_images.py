@@ -11,8 +11,6 @@ import hashlib
 import re
 from collections.abc import Iterable, Sequence
 
-from kernel._aliases import keep_old_names
-
 from ..images import names
 
 #: The most volumes of one image that get names.
@@ -83,6 +81,3 @@ def name_of(service: str, replica: str, path: str) -> str:
     if path != "/" + plain.replace("-", "/"):  # another path may look the same
         plain += "-" + hashlib.sha256(path.encode()).hexdigest()[:6]
     return f"{service}_{replica}_{plain}"
-
-
-keep_old_names(globals())

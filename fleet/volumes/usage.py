@@ -12,8 +12,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
-from kernel._aliases import keep_old_names
-
 from ..records import STORAGE_ID, VolumeCopy, VolumeOperation, VolumePhase
 from ..storage.volumes import ReplicatedVolume
 from ..unitfile import names
@@ -380,6 +378,3 @@ class Links:
                     if not volumes.copies(volume):
                         todo.append(volume)
         return found
-
-
-keep_old_names(globals())

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from kernel._aliases import keep_old_names
-
 from ..unitfile._volumes import _sources, dumped_volume, used_volumes
 from ..unitfile.spec import UnitSpec
 from .usage import BACKUP_PROGRAM, contains
@@ -33,6 +31,3 @@ def writes_to(spec: UnitSpec, volume: str) -> bool:
     if spec.container is None or spec.directories.get("state") or any(source.startswith("/") for source in sources):
         sources += used_volumes(spec)
     return any(contains(source, volume) or contains(volume, source) for source in sources)
-
-
-keep_old_names(globals())

@@ -11,8 +11,6 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final, Generic, TypeVar
 
-from kernel._aliases import keep_old_names
-
 logger = logging.getLogger("argosy.http")
 
 T = TypeVar("T")
@@ -101,6 +99,3 @@ class Deadlines(Generic[T]):
     def __iter__(self) -> Iterator[T]:
         """The clients, oldest first."""
         return iter(self._begun)
-
-
-keep_old_names(globals())

@@ -10,8 +10,6 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final, Protocol
 
-from kernel._aliases import keep_old_names
-
 from .backlog import Backlog
 from .budget import Bytes, Deadlines, Shares
 from .caller import Caller
@@ -220,6 +218,3 @@ class Clients:
                     connection.expire()
                     return True
         return False
-
-
-keep_old_names(globals())

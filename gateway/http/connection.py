@@ -13,8 +13,6 @@ from typing import Any, Final
 
 import httptools
 
-from kernel._aliases import keep_old_names
-
 from .budget import GATEWAY_BYTES_MAX, SMALL_BYTES, Deadlines
 from .caller import Caller, caller_of, client_of
 from .clients import BODY_BYTES_LEAST, BODY_S_MAX, HEAD_S_MAX, LEAVE_S_MAX, Clients
@@ -557,6 +555,3 @@ class Connection(asyncio.Protocol):
         self._transport.close()
         if self._left_bytes:
             self._clients.leaving.begin(self, self._loop.time())
-
-
-keep_old_names(globals())

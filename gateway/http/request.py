@@ -7,8 +7,6 @@ from typing import Final, Protocol
 
 from mypy_extensions import mypyc_attr
 
-from kernel._aliases import keep_old_names
-
 from .caller import Caller
 
 REASONS: Final = {
@@ -292,6 +290,3 @@ class Request:
     def done(self) -> bool:
         """Whether the answer is complete."""
         return self._answered
-
-
-keep_old_names(globals())

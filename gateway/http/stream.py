@@ -6,8 +6,6 @@ from abc import ABC, abstractmethod
 from collections import deque
 from typing import Final, Protocol
 
-from kernel._aliases import keep_old_names
-
 from .budget import Bytes
 from .caller import Caller
 from .frames import Code
@@ -223,6 +221,3 @@ class Stream:
     def trailers(self) -> Headers | None:
         """What follows the body; None while there is more of it."""
         return None if self._out else self._ending
-
-
-keep_old_names(globals())

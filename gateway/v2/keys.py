@@ -17,7 +17,6 @@ from brain.locks import SEMAPHORES
 from brain.records import Node
 from brain.store import OWN_PREFIX, Event, Store, StoreError, prefix_end
 from brain.tree import TreeError
-from kernel._aliases import keep_old_names
 from kernel.address import Address
 from kernel.errors import code_of
 
@@ -316,6 +315,3 @@ class _WatchRequest:
             return
         self._request.chunk(convert.dumps(convert.error_json(401, cause, store.revision)))
         self._request.end()
-
-
-keep_old_names(globals())

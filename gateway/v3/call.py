@@ -11,7 +11,6 @@ from actors.replica.messages import NO_LEADER, Propose, Query, ReplicaStatus, St
 from brain import auth
 from brain.commands import Command
 from brain.store import Store
-from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, Grpc, code_of
 
 from ..auth import _own_leases
@@ -208,6 +207,3 @@ class Call:
 
 def _denied(reason: str) -> V3Error:
     return V3Error(Grpc.PERMISSION_DENIED, "etcdserver: permission denied" + (f": {reason}" if reason else ""))
-
-
-keep_old_names(globals())

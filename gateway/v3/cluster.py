@@ -11,7 +11,6 @@ from typing import Any
 from actors.replica.messages import ChangeConfig, ReplicaStatus, Save, TransferLeadership
 from brain.snapshot import seal
 from brain.store import Store
-from kernel._aliases import keep_old_names
 from kernel.errors import Grpc
 
 from .. import members
@@ -242,6 +241,3 @@ def _member(member: members.Member) -> dict[str, Any]:
 def _alarms(status: ReplicaStatus) -> list[str]:
     full = status.disk_full or status.bytes > status.quota_bytes
     return (["NOSPACE"] if full else []) + (["CORRUPT"] if status.quarantine else [])
-
-
-keep_old_names(globals())

@@ -16,7 +16,6 @@ from brain import auth, commands, kv, retention
 from brain.commands import TxnView
 from brain.kv import Found
 from brain.store import OWN_PREFIX, Store, prefix_end
-from kernel._aliases import keep_old_names
 from kernel.errors import Grpc
 
 from ..members import MemberError
@@ -472,6 +471,3 @@ PATHS: Final[dict[str, Callable[..., None]]] = {
 #: Older spellings that etcd still takes.
 ALIASES: Final = {f"/kv{path}": path for path in ("/lease/revoke", "/lease/timetolive", "/lease/leases")}
 PATHS.update({alias: PATHS[path] for alias, path in ALIASES.items()})
-
-
-keep_old_names(globals())

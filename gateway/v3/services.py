@@ -13,7 +13,6 @@ from actors.replica.messages import Propose
 from brain import auth, commands
 from brain.kv import Pair
 from brain.store import OWN_PREFIX, Store, prefix_end
-from kernel._aliases import keep_old_names
 
 from ..subscriptions import Batch, WatchSubscription
 from . import convert
@@ -155,6 +154,3 @@ class Observe:
     def lost(self, error: BaseException) -> None:
         """End the stream with the reason."""
         self._call.exchange.refuse(convert.error_of(error))
-
-
-keep_old_names(globals())

@@ -6,7 +6,6 @@ from collections import deque
 from collections.abc import Callable, Iterable
 
 from actors.replica.messages import KeepAlive
-from kernel._aliases import keep_old_names
 
 from .call import Call
 from .convert import V3Error
@@ -177,6 +176,3 @@ class KeepAlives:
             self._proceed()
 
         self._call.ask(KeepAlive(leases), done)
-
-
-keep_old_names(globals())

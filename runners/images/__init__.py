@@ -1,5 +1,1 @@
 """The port for images: blobs on the disk, the endpoint from which the engine pulls them, and what it has pulled."""
-
-from kernel._aliases import keep_old_names
-
-keep_old_names(globals())

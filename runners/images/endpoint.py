@@ -12,7 +12,6 @@ from contextlib import aclosing
 from http import HTTPStatus
 
 from fleet.images import manifest
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ._loopback import LoopbackRegistry, Request, refusal, response_head
@@ -83,6 +82,3 @@ class Endpoint(LoopbackRegistry):
             self.problem = str(error)
             if head and not writer.is_closing():
                 writer.write(refusal(HTTPStatus.NOT_FOUND, "BLOB_UNKNOWN", self.problem))
-
-
-keep_old_names(globals())

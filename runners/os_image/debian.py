@@ -10,7 +10,6 @@ from pathlib import Path
 
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES
 from fleet.storage.packages import CLIENT_PACKAGES, SERVER_PACKAGES
-from kernel._aliases import keep_old_names
 
 from . import accounts, mirrors, payload, persistence
 from .tools import DISK_TOOLS, ImageError, run
@@ -177,6 +176,3 @@ def boot_files(system: Path, folder: Path) -> BootFiles:
             raise ImageError(f"the system has {len(paths)} files /{pattern}; it needs exactly one")
         found += paths
     return BootFiles(*found)
-
-
-keep_old_names(globals())

@@ -3,8 +3,6 @@
 import errno
 import os
 
-from kernel._aliases import keep_old_names
-
 
 class Group:
     """A control group of one unit, in the unified hierarchy or in those of version 1."""
@@ -96,6 +94,3 @@ class Group:
                 os.rmdir(folder)
             except OSError:
                 pass  # it is not empty, and is removed after the next run
-
-
-keep_old_names(globals())

@@ -4,7 +4,6 @@ import errno
 import os
 import time
 
-from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 
 from .losses import FILE_NAME, Losses
@@ -136,6 +135,3 @@ def record_run(folder: str, invocation: str) -> None:
             write_atomically(path, "".join(rows[-RUNS_MAX:]).encode())
     except OSError:
         pass  # a full disk must not stop the unit
-
-
-keep_old_names(globals())

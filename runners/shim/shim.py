@@ -11,7 +11,6 @@ import os
 import select
 import signal
 
-from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 
 from ..fence import Fence, boottime
@@ -540,6 +539,3 @@ class Shim:
                     return
             except BlockingIOError:
                 return
-
-
-keep_old_names(globals())

@@ -4,8 +4,6 @@ import mmap
 import os
 import struct
 
-from kernel._aliases import keep_old_names
-
 from .log import LINE_BYTES_MAX, READ_BYTES, Log
 
 _USED = struct.Struct("I")
@@ -63,6 +61,3 @@ class Spool:
         """Output that may be missing from the log."""
         at, used = self._half()
         return self.memory[at : at + used] + self.memory[at + used : at + _HALF_BYTES].rstrip(b"\0")
-
-
-keep_old_names(globals())

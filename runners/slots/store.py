@@ -16,7 +16,6 @@ from pathlib import Path
 
 from fleet.updates import release
 from fleet.updates.release import CHUNK_BYTES, Entry, Extent, ReleaseError
-from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 from kernel.boot_record import BootRecord, SlotImage
 from kernel.ports import Image
@@ -230,6 +229,3 @@ def scan(tree: Path) -> tuple[list[Entry], dict[str, tuple[Path, Extent]]]:
             raise ReleaseError("malformed", f"{path} is not a file, directory or link")
     release.check_tree(entries)  # fail here, not on the machines that install it
     return entries, where
-
-
-keep_old_names(globals())

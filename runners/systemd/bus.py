@@ -16,7 +16,6 @@ from typing import Any, NamedTuple
 from dbus_fast import BusType, Message, MessageType, unpack_variants
 from dbus_fast.aio import MessageBus
 
-from kernel._aliases import keep_old_names
 from kernel.errors import ExpectedError
 
 logger = logging.getLogger("argosy.units")
@@ -282,6 +281,3 @@ async def _reply(bus: MessageBus, message: Message) -> Any:
         kind = Disconnected if answer.error_name in _UNAVAILABLE else SystemdError
         raise kind(str(answer.body[0]) if answer.body else str(answer.error_name))
     return unpack_variants(answer.body[0]) if answer.body else None
-
-
-keep_old_names(globals())

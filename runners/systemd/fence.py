@@ -13,7 +13,6 @@ import sys
 import time
 from contextlib import suppress
 
-from kernel._aliases import keep_old_names
 from kernel.atomic_file import write_atomically
 
 from ..fence import KILL_POLL_S, Fence, Stage
@@ -104,6 +103,3 @@ def main() -> None:
     while True:
         ready, _, _ = select.select(relay.readers(), relay.writers(), [], guard.check())
         relay.serve(ready)
-
-
-keep_old_names(globals())

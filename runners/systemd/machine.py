@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from fleet.workloads import Process
-from kernel._aliases import keep_old_names
 
 from ..machine.processes import members
 from ..units.labels import folder_name, unit_name
@@ -104,6 +103,3 @@ def _is_ours(path: str) -> bool:
             return file.readline().startswith(paths.MARK)
     except OSError:
         return False
-
-
-keep_old_names(globals())

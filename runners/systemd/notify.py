@@ -10,8 +10,6 @@ import socket
 from collections import deque
 from typing import Any
 
-from kernel._aliases import keep_old_names
-
 from ..shim.link import Link
 from ..shim.notify import CREDENTIALS, receive
 
@@ -102,6 +100,3 @@ class Relay:
                 self._systemd.sendmsg([copy.encode()], credentials, 0, SYSTEMD)
             except OSError:
                 pass  # the process has ended
-
-
-keep_old_names(globals())

@@ -9,7 +9,6 @@ from typing import Any
 import msgspec
 
 from fleet.workloads import Ended
-from kernel._aliases import keep_old_names
 
 from ..machine.memory_kills import KERNEL_LOG
 
@@ -132,6 +131,3 @@ def read_record(folder: Path, boot_id: str) -> UnitRecord:
     except OSError, msgspec.DecodeError:
         return UnitRecord(boot_id)
     return record if record.boot_id == boot_id else UnitRecord(boot_id)
-
-
-keep_old_names(globals())

@@ -12,7 +12,6 @@ from fleet.unitfile.execution import Setup
 from fleet.unitfile.native import PERCENTAGES
 from fleet.volumes.usage import folder_of
 from fleet.workloads import Process
-from kernel._aliases import keep_old_names
 
 from . import paths
 
@@ -252,6 +251,3 @@ def _resources(setup: Setup) -> list[tuple[str, str]]:
         found.append(("CPUWeight", str(int(limits["cpu_weight"]))))
     found.append(("TasksMax", str(int(limits["tasks_max"])) if "tasks_max" in limits else "infinity"))
     return found
-
-
-keep_old_names(globals())

@@ -46,7 +46,6 @@ from fleet.records import (
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect, suppress_and_report
 from transport.router import Router
 
@@ -546,6 +545,3 @@ class Releases(IndexedActor):
                 else:
                     results[unit] = ""
         return results
-
-
-keep_old_names(globals())

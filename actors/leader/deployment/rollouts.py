@@ -47,7 +47,6 @@ from fleet.records import (
     names_in,
 )
 from fleet.unitfile import names
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from transport.router import Router
 
@@ -536,6 +535,3 @@ def _next_global(wanted: UnitRecord, step: rollout.Step, contents: dict[str, str
     else:
         machines.update(step.change)
     return replace(wanted, next=NextVersion(goal, contents[goal], tuple(sorted(machines))))
-
-
-keep_old_names(globals())

@@ -20,7 +20,6 @@ from fleet.records import STATES, TIMERS, UNITS, Desired, StateRecord, TimerReco
 from fleet.troubles.overdue_backups import REBOOT_WAIT_S, is_backup
 from fleet.unitfile import parser, timer
 from fleet.unitfile.timer import Target, TimerSpec
-from kernel._aliases import keep_old_names
 
 from ...images.messages import UNAVAILABLE
 from ...ports import Ports
@@ -168,6 +167,3 @@ class Timers(IndexedActor):
         guard = commands.modified_at(key, item.mod if item is not None else 0)
         self.fired += bool(changes)
         return Round([([guard, *compares], [commands.put(key, record.dump()), *changes])])
-
-
-keep_old_names(globals())

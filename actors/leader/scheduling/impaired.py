@@ -8,7 +8,6 @@ from __future__ import annotations
 from fleet.records import Desired
 from fleet.scheduling import impairments, placement
 from fleet.version import RELEASES_CONTAINERS, is_older
-from kernel._aliases import keep_old_names
 
 from .decisions import Pass
 from .relocation import relocate
@@ -41,6 +40,3 @@ def _lack_most_engines(view: View) -> bool:
     machines = view.placements.machines
     silent = sum(impairments.lacks_engine(machines[machine]) for machine in view.impaired)
     return placement.brake(silent, sum(machine.has_engine for machine in machines.values()))
-
-
-keep_old_names(globals())

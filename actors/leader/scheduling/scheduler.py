@@ -51,7 +51,6 @@ from fleet.scheduling.unconfirmed import Unconfirmed
 from fleet.steering import records as steering
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import parser
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.actor import Ref, Timer, handles
 from kernel.stats import Histogram
@@ -595,6 +594,3 @@ class CoreScheduler(ViewKeeper):
             self._schedule_pass_now()
         elif rounds or self._due:
             self._schedule_pass()
-
-
-keep_old_names(globals())

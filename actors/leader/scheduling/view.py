@@ -48,7 +48,6 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.version import UNNAMED, version_of
 from fleet.volumes.usage import UNIT_VOLUMES_MAX
 from fleet.volumes.writes import writes_to_memory
-from kernel._aliases import keep_old_names
 
 from ...replica.window import scan
 from ...stored_units import template_of
@@ -341,6 +340,3 @@ class View(ViewIndex):
         """The spec of a unit that belongs on a machine, perhaps with the name of another instance."""
         record = self.units.get(unit)
         return self.specs.shared.get(unit) if record is not None and record.desired is not Desired.INACTIVE else None
-
-
-keep_old_names(globals())

@@ -8,8 +8,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from kernel._aliases import keep_old_names
-
 from ...images import names
 from ...images.platforms import Runnable, brings_nothing
 from ...unitfile import calendar, syntax
@@ -157,6 +155,3 @@ def is_news(record: Rehearsals, run: Run) -> bool:
     last = record.last(Purpose.UPDATE)
     is_repeated = last is not None and (last.images, last.outcome) == (run.images, run.outcome)
     return bool(run.images) and not is_repeated and run.outcome not in (Outcome.CANCELED, Outcome.ROLLED_BACK)
-
-
-keep_old_names(globals())

@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from kernel._aliases import keep_old_names
-
 from ..since import since
 from . import devices, hooks, private_keys, values
 from .section import ContainerSpec
@@ -75,6 +73,3 @@ def fields(spec: ContainerSpec, parent: str = "") -> dict[str, object]:
     """The fields of :data:`ROWS` that a container sets, at the top of the request or in its object ``parent``."""
     paths = ((row.field.rpartition("."), getattr(spec, row.attribute)) for row in ROWS.values())
     return {name: value for (above, _, name), value in paths if above == parent and value}
-
-
-keep_old_names(globals())

@@ -11,8 +11,6 @@ from decimal import Decimal
 
 import msgspec
 
-from kernel._aliases import keep_old_names
-
 from .. import syntax
 from ..values import SIGRTMAX, SIGRTMIN, signal_number
 from .section import Publish
@@ -294,6 +292,3 @@ def memory(value: str) -> int:
 def pids(value: str) -> int:
     """A limit on processes; -1 for none."""
     return min(number(value, -1, 2**63 - 1), PIDS_MAX) or -1
-
-
-keep_old_names(globals())

@@ -14,7 +14,6 @@ from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.records import key_of
 from fleet.unitfile.ingress.routes import is_stream
 from fleet.version import HAS_MAINTENANCE
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import INGRESS, CheckMaintenance
@@ -126,6 +125,3 @@ async def window_for_restore(
         return []
     key = key_of(APPS if record is not None else REMEMBERED, name)
     return [(unchanged(call.fleet, APPS, name), commands.put(key, replace(holder, window=window).dump()))]
-
-
-keep_old_names(globals())

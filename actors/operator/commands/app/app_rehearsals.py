@@ -31,7 +31,6 @@ from fleet.container.weak_checks import only_connects
 from fleet.records import key_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES, HAS_MAINTENANCE
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....pace import Pace
@@ -326,6 +325,3 @@ async def _edit(
             await fleet.catch_up(REHEARSALS, revision)
             return await show(call, ShowArguments(name))
     raise Failed(f"{name} is changing too fast; nothing was changed, try again")
-
-
-keep_old_names(globals())

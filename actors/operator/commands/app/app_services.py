@@ -10,7 +10,6 @@ from fleet.conflicts import Kind, Request
 from fleet.records import MACHINES, Desired, MachineRecord
 from fleet.unitfile import names
 from fleet.version import OPENS_CHANNELS
-from kernel._aliases import keep_old_names
 
 from ....unit.messages import SetGrace
 from ..._changes.admission import admit
@@ -137,6 +136,3 @@ def may_run(fleet: FleetMirror, unit: str) -> bool:
     record = fleet.unit(unit)
     is_launched = record is not None and record.desired is Desired.LAUNCHED
     return is_launched or any(state.is_any_run_busy for state in fleet.states_of(unit).values())
-
-
-keep_old_names(globals())

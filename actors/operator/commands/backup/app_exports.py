@@ -26,7 +26,6 @@ from fleet.images.usage import images_in
 from fleet.records import MACHINES, SECRETS, MachineRecord, key_of, name_in
 from fleet.unitfile import parser, pins, secrets
 from fleet.unitfile.spec import UnitSpec
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing, outcome_of
 from kernel.findings import Findings, Question
 
@@ -248,6 +247,3 @@ def require_local(call: Call) -> None:
     """Raise :class:`Forbidden` unless the command came through this host's Unix socket."""
     if not call.is_local:
         raise Forbidden("secrets cannot be read back; only backups and restores do that, through a voter's Unix socket")
-
-
-keep_old_names(globals())

@@ -24,7 +24,6 @@ from fleet.rebuild.records import REBUILD, RECOVERY_KEY_SAVED, Rebuild
 from fleet.records import CURRENT_KEY, CurrentKey, key_of, name_in
 from fleet.troubles.report import Check, Findings, Problem, some
 from fleet.version import BACKS_UP_ITSELF
-from kernel._aliases import keep_old_names
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Missing
 
@@ -179,6 +178,3 @@ def _applications_without_schedule(fleet: FleetMirror) -> list[str]:
     names = [name_in(APPS, key) for key in fleet.items(APPS)]
     originals = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
     return [name for name in originals if fleet.unit(tasks.backup_timer(name)) is None]
-
-
-keep_old_names(globals())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kernel._aliases import keep_old_names
 from kernel.backups import ListingProgress
 
 from ...arguments import Arguments
@@ -12,6 +11,3 @@ from ...call import Call
 def progress_of_caller(call: Call, _args: Arguments) -> list[ListingProgress]:
     """Return the listings for which the caller's commands on this host are waiting."""
     return [progress for waiting, progress in call.host.listings.items() if waiting.caller == call.caller]
-
-
-keep_old_names(globals())

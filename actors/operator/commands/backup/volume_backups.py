@@ -13,7 +13,6 @@ from fleet.backups.parts import dump_for, files_for
 from fleet.backups.port import Backups
 from fleet.version import FETCHES_FILES, LISTS_BACKUPS, READS_DUMPS, lacking, refusal
 from fleet.volumes import writers
-from kernel._aliases import keep_old_names
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -198,6 +197,3 @@ async def loan_here(call: Call, args: LoanArguments) -> int | str:
     lender = call.actor.system.find(LENDER)
     answer: int | str = await call.ask(lender, args, HOLD_S) if lender is not None else 0
     return answer
-
-
-keep_old_names(globals())

@@ -6,7 +6,6 @@ from collections.abc import Callable
 
 from brain import commands
 from fleet.apps.clones.past import PAST_CLONES, PastClones
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ..._changes.edits import EDIT_TRIES
@@ -23,6 +22,3 @@ async def change_past(call: Call, change: Callable[[PastClones], PastClones]) ->
         if await call.transaction([guard], [commands.put(PAST_CLONES, after.dump())]):
             return
     raise Failed("too many clones are being removed at once; try again")
-
-
-keep_old_names(globals())

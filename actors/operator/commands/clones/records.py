@@ -10,7 +10,6 @@ from brain import commands
 from brain.store import prefix_end
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.records import UNITS, key_of, name_in
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ..._changes.edits import EDIT_TRIES
@@ -87,6 +86,3 @@ async def begin_removal(
         )
 
     await update(call, clone, leaving)
-
-
-keep_old_names(globals())

@@ -8,7 +8,6 @@ from fleet.apps.clones.records import CLONES
 from fleet.apps.project import ProjectError, check_name
 from fleet.apps.records import APPS
 from fleet.records import key_of
-from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError
 
 from ..._state.clones import read_past
@@ -40,6 +39,3 @@ async def forget_refusal(call: Call, name: str) -> bool:
         return False
     await change_past(as_host(call), lambda past: past.without_refusal(name))
     return True
-
-
-keep_old_names(globals())

@@ -27,7 +27,6 @@ from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
 from fleet.version import GUARDS_DATA
 from fleet.volumes import host_paths
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 from kernel.findings import Findings
 
@@ -222,6 +221,3 @@ async def _specs(call: Call, contents: Contents) -> list[UnitSpec]:
             if not spec.volumes:
                 break
     return specs
-
-
-keep_old_names(globals())

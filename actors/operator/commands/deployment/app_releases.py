@@ -42,7 +42,6 @@ from fleet.ingress.claims import claims_of
 from fleet.records import VolumeOperation, VolumePhase, key_of
 from fleet.version import HAS_APPLICATIONS, STARTS_FIRST
 from fleet.volumes.usage import Volumes
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
 
 from ....leader.leader_actor import Transaction
@@ -555,6 +554,3 @@ async def _give_up(call: Call, draft: Draft) -> None:
         if newest.failure and not newest.is_given_up:
             changed = replace(record, releases=(*earlier, replace(newest, is_given_up=True)))
             await call.transaction([commands.modified_at(key, draft.revision)], [commands.put(key, changed.dump())])
-
-
-keep_old_names(globals())

@@ -36,7 +36,6 @@ from fleet.records import key_of
 from fleet.sizes import format_size
 from fleet.unitfile import files, names
 from fleet.version import ENCRYPTS_FILES
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....secret_keys import EncryptPiece, readable_piece
@@ -156,6 +155,3 @@ def _check_room(store: Store, owner: str, size: int) -> None:
                 f"{text} have at most {format_size(limit)} in all kept versions; put large files into an image, or "
                 f"destroy units (what no unit names is removed within {GRACE_S / 60 + 1:.0f} minutes)"
             )
-
-
-keep_old_names(globals())

@@ -11,7 +11,6 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.images import names, platforms
 from fleet.images.port import LocalImage
 from fleet.unitfile import secrets
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ..._changes.image_pins import find_pushed, stored_images
@@ -172,6 +171,3 @@ def _image_in(answer: object) -> LocalImage | None:
     except msgspec.ValidationError:
         return None
     return found if not found.digest or names.DIGEST.fullmatch(found.digest) else None
-
-
-keep_old_names(globals())

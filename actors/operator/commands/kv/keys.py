@@ -8,7 +8,6 @@ from msgspec.structs import asdict
 from brain import auth, commands
 from brain.store import OWN_PREFIX, Item, Store, prefix_end
 from fleet.records import SECRETS
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest
 
 from ...arguments import PAGE_MAX
@@ -223,6 +222,3 @@ async def delete(call: Call, args: DeleteArguments) -> dict[str, int]:
         raise BadRequest("this prefix would delete Argosy's own keys")
     result = await call.change(commands.delete_range(key, prefix_end(key) if args.prefix else None))
     return {"revision": result["revision"], "deleted": result["deleted"]}
-
-
-keep_old_names(globals())

@@ -7,7 +7,6 @@ from fleet.records import MACHINES
 from fleet.scheduling import placement
 from fleet.scheduling.site_brake import BRAKE_RELEASE, BrakeRelease
 from fleet.version import RELEASES_BRAKE
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ..._state.brake import lost_machines, shortage_without
@@ -37,6 +36,3 @@ async def release(call: Call, args: ReleaseBrakeArguments) -> ReleasedBrake:
         )
     await call.change(commands.put(BRAKE_RELEASE, BrakeRelease(tuple(sorted(lost))).dump()))
     return ReleasedBrake(sorted(map(fleet.machine_name, lost)))
-
-
-keep_old_names(globals())

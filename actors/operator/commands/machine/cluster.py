@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from fleet.cluster.stalls import STALLS
 from fleet.updates import drift
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 
 from ....replica.messages import MemberInfo, ReplicaStatus
@@ -114,6 +113,3 @@ def _problems(call: Call, status: ReplicaStatus, found: dict[str, MachineConditi
     }
     ordered = sorted(names, key=lambda machine: (machine not in status.info, names[machine]))
     return [ProblemRow(names[machine], text) for machine in ordered for text in found[machine].problems]
-
-
-keep_old_names(globals())

@@ -12,7 +12,6 @@ from fleet.scheduling import movable_volumes as movable
 from fleet.scheduling import start_order
 from fleet.troubles._starts_at_work import describe_starts, interruption
 from fleet.troubles.report import some
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....replica.messages import TIMED_OUT, ReplicaError
@@ -177,6 +176,3 @@ def _still_draining(fleet: FleetMirror, machine: str, staying: dict[str, str], s
         f"{name} is still draining: {', '.join(units[:UNITS_SHOWN] + more)}{awaited}; 'argosy machine undrain {name}' "
         f"ends the drain, 'argosy machine drain {name} --deadline 1s' stops what is left{risk}"
     )
-
-
-keep_old_names(globals())

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from brain import locks
 from fleet.records import LOCKS, UPDATES, key_of, name_in
-from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, BadRequest, Failed
 
 from ....lock_manager import WAIT_S_MAX, Acquire, LockStatus, Release, SetMax
@@ -147,6 +146,3 @@ def _check_client(fleet: FleetMirror, args: HolderArguments) -> None:
             raise Reserved(f"{args.machine} has update slots: only its own updater takes and releases its lock")
         if (fleet.orders(machine).merged(about.metadata).get(GROUP_KEY) or GROUP) == group:
             raise Reserved(f"group {group} has machines with update slots; FleetLock's clients use another group")
-
-
-keep_old_names(globals())

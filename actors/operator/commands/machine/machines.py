@@ -16,7 +16,6 @@ from fleet.figures.values import MachineFigures
 from fleet.network.records import MEMBERS, names_in_member_key
 from fleet.records import AGENTS, LOCKS, MACHINES, ORDERS, REMOVED, UPDATES, MachineRecord, Orders, key_of, name_in
 from fleet.storage.daemons import ROLE_KEY
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.errors import BadRequest, Failed, Missing
 from transport.ca import CERTIFICATE_DAYS
@@ -295,6 +294,3 @@ async def change_orders(
         if revision := await commit:
             return revision
     raise Failed(f"somebody else is changing {call.fleet.machine_name(machine)} right now; try again")
-
-
-keep_old_names(globals())

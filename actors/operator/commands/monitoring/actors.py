@@ -8,7 +8,6 @@ from typing import Any
 import msgspec
 from msgspec import Struct, field
 
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.question import AskTimeout
 from kernel.system import reported_name
@@ -167,6 +166,3 @@ def _receiver(call: Call, path: str, message: Message) -> Any:
         is_control = path.partition("/")[2] == "control"
         check_receiver(path, type(call.actor) if is_control else ref.actor_class, message)
     return ref
-
-
-keep_old_names(globals())

@@ -16,7 +16,6 @@ from fleet.events.port import Found, Head, Stretch
 from fleet.events.rows import KINDS, EventRow, Loss, Selection, Why, template_of
 from fleet.records import MACHINES, UNITS, key_of
 from fleet.unitfile import names, syntax
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
 
 from ....events import history
@@ -204,6 +203,3 @@ async def copy(call: Call, args: CopyEventsArguments) -> Stretch | None:
         return None
     stretch: Stretch | None = await call.ask(recorder, Copy(args.first, args.last))
     return stretch
-
-
-keep_old_names(globals())

@@ -11,7 +11,6 @@ from fleet.apps.project import ProjectError, check_name
 from fleet.cluster._standby import servers
 from fleet.records import ACCESS, AUDIT, REFUSALS, Access, AuditEntry, Role, key_of, name_in
 from fleet.version import HAS_APPLICATIONS, HAS_PREVIEWS, KNOWS_ROLES
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 from transport.handshake import CLIENT
 from transport.identity import CannotSignError
@@ -197,6 +196,3 @@ async def show_log(call: Call, args: AuditLogArguments) -> AuditLines:
         return AuditLines([AuditEntry.load(value) for _, value in kept], store.revision)
 
     return await call.read(read)
-
-
-keep_old_names(globals())

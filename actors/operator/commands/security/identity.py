@@ -16,7 +16,6 @@ from fleet.cluster import server_names
 from fleet.cluster._standby import servers
 from fleet.records import AGENTS, REMOVED, TOKENS, AgentRecord, JoinToken, key_of
 from fleet.version import VERSION
-from kernel._aliases import keep_old_names
 from kernel._defects import report_if_defect
 from kernel.errors import BadRequest
 from transport.handshake import AGENT, CLIENT, MACHINE
@@ -247,6 +246,3 @@ async def show_keys(call: Call, args: CertificateArguments) -> dict[str, bytes]:
         raise BadRequest(f"only voters can receive the certificate authority's key, and {role} {name} is not a voter")
     authority = _authority(call)
     return {"authorities": authority.certificates, "keys": authority.keys}
-
-
-keep_old_names(globals())

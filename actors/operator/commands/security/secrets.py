@@ -19,7 +19,6 @@ from fleet.rebuild.records import RECOVERY_KEY_SAVED
 from fleet.records import CURRENT_KEY, SECRETS, CurrentKey, key_of, name_in
 from fleet.unitfile import secrets
 from fleet.version import LOGS_IN_BY_PATH
-from kernel._aliases import keep_old_names
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....pace import Pace
@@ -180,6 +179,3 @@ async def delete(call: Call, args: SecretArguments) -> bool:
 def _names(store: Store) -> list[str]:
     names = (name_in(SECRETS, key) for key, _ in store.range(SECRETS, prefix_end(SECRETS)))
     return list(filter(counts_as_secret, names))
-
-
-keep_old_names(globals())

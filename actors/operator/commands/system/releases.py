@@ -12,7 +12,6 @@ from brain.store import Item, Store, prefix_end
 from fleet.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, ReleaseRollout, key_of
 from fleet.updates import release
 from fleet.updates.release import Envelope, ReleaseError, Trust
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....update.releases import CHANNEL, release_key, sequence_in, trust_key
@@ -158,6 +157,3 @@ async def list_releases(call: Call, args: ChannelArguments) -> list[ReleaseRow]:
         )
         for sequence, statement in sorted(statements.items(), reverse=True)
     ]
-
-
-keep_old_names(globals())

@@ -28,7 +28,6 @@ from fleet.ingress.certificates import (
 from fleet.ingress.issuer import Issued
 from fleet.ingress.records import INGRESS
 from fleet.records import key_of
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....ingress.certificate_writes import delete_certificate, delete_secret, put_certificate
@@ -193,6 +192,3 @@ async def authority(call: Call, args: AuthorityArguments) -> AuthorityRecord:
             raise Failed("the leader has not created the certificate authority yet; check its log")
         await call.actor.sleep(AGAIN_S)
     return AuthorityRecord.load(item.value)
-
-
-keep_old_names(globals())

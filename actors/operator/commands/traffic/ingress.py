@@ -21,7 +21,6 @@ from fleet.steering.records import ELECTION, SECRETS_PREFIX, STEERING
 from fleet.troubles.machines import SILENT_INGRESS
 from fleet.unitfile import parser, readings
 from fleet.version import HAS_INGRESS
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....replica.messages import TIMED_OUT, ReplicaError
@@ -236,6 +235,3 @@ async def disable(call: Call, args: DisableArguments) -> bool:
         lambda: "HAProxy is still stopping on " + ", ".join(sorted(map(fleet.machine_name, fleet.states_of(UNIT)))),
     )
     return True
-
-
-keep_old_names(globals())

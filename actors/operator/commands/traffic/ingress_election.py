@@ -38,7 +38,6 @@ from fleet.steering.records import (
     Provider,
 )
 from fleet.version import STEERS_VISITORS
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import is_loopback
 
@@ -304,6 +303,3 @@ async def run_command_here(call: Call, args: RunCommandArguments) -> CommandFail
     except SteeringError as error:
         return CommandFailure(error.cause, str(error))
     return None
-
-
-keep_old_names(globals())

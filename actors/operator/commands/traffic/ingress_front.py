@@ -15,7 +15,6 @@ from fleet.ingress.settings import is_selected
 from fleet.records import SECRETS, key_of
 from fleet.unitfile.secrets import check_name
 from fleet.version import FACES_INTERNET
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import FLOATING_ADDRESS, ReadHolding
@@ -107,6 +106,3 @@ async def holding_here(call: Call, args: HoldingArguments) -> Holding:
     actor = call.actor.system.find(FLOATING_ADDRESS)
     holding: Holding = await call.ask(actor, ReadHolding(args.revision)) if actor is not None else Holding("unknown")
     return holding
-
-
-keep_old_names(globals())

@@ -12,7 +12,6 @@ from msgspec import Struct
 from fleet.records import MACHINES, MachineRecord
 from fleet.unitfile import names
 from fleet.workloads import LogFilter
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, code_of
 from runners.units.logs import only_the_last
 
@@ -177,6 +176,3 @@ async def find_logs(call: Call, args: UnitsArguments) -> list[str]:
     find = call.host.ports.processes.find_logs
     found: list[str] = await call.actor.outcome(lambda done: find(units, lambda logged: done(logged, None)))
     return found
-
-
-keep_old_names(globals())

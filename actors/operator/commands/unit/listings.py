@@ -13,7 +13,6 @@ from fleet.figures.values import UnitFigures
 from fleet.records import MOVES, TIMERS, UNITS, Desired, EndpointRecord, Move, StateRecord, UnitRecord, key_of, name_in
 from fleet.unitfile import names, parser
 from fleet.unitfile.dialect import unmarked
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Missing
 
 from ....pace import Pace
@@ -306,6 +305,3 @@ async def list_processes(call: Call, args: UnitArguments) -> Any:
     container, pid = (state.container or "", state.pid) if state is not None else ("", 0)
     running = call.host.ports.processes.running
     return await call.actor.outcome(lambda done: running(args.unit, container, pid, lambda found: done(found, None)))
-
-
-keep_old_names(globals())

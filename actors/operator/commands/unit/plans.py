@@ -27,7 +27,6 @@ from fleet.unitfile import diff, names, parser, readings
 from fleet.unitfile.dialect import unmarked
 from fleet.volumes import partitions
 from fleet.volumes.writes import second_writers
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
@@ -532,6 +531,3 @@ def _created(made: ApplyPlan, units: StoredUnits, unit: str) -> UnitRecord:
     template = names.parse(unit).template
     known = units[template].record if template in units else None
     return new_record(made.files.get(unit) or (known.content if known is not None else made.files[template]), known)
-
-
-keep_old_names(globals())

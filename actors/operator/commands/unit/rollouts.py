@@ -16,7 +16,6 @@ from fleet.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, Un
 from fleet.unitfile import first_versions, names
 from fleet.unitfile._update_policy import policy
 from fleet.volumes.writes import second_writers
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....stored_versions import Begun, PlannedChange, StoredVersions, begin
@@ -249,6 +248,3 @@ def _rollout_name(fleet: FleetMirror, text: str) -> str:
     template = names.parse(unit).template
     is_of_template = fleet.unit(template) is not None and key_of(ROLLOUTS, unit) not in fleet.items(ROLLOUTS)
     return template if is_of_template else unit
-
-
-keep_old_names(globals())

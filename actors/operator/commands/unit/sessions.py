@@ -7,7 +7,6 @@ from typing import Any
 
 from fleet.records import UNITS, key_of
 from fleet.scheduling._relief import machine_of_relief
-from kernel._aliases import keep_old_names
 from kernel._defects import suppress_and_report
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing, code_of
 
@@ -99,6 +98,3 @@ def checked_size(size: tuple[int, int] | None) -> tuple[int, int] | None:
     if size is not None and not all(0 < number <= SIZE_MAX for number in size):
         raise BadRequest(f"a terminal has 1 to {SIZE_MAX} rows and columns, not {size[0]} and {size[1]}")
     return size
-
-
-keep_old_names(globals())

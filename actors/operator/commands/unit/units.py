@@ -13,7 +13,6 @@ from fleet.scheduling import dependencies
 from fleet.unitfile import parser, readings
 from fleet.unitfile.dialect import unmarked
 from fleet.volumes import partitions
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed, Missing
 
 from ....pace import Pace
@@ -286,6 +285,3 @@ def reload_here(call: Call, args: UnitArguments) -> bool:
     """Reload a unit on this machine."""
     call.supervisor(args.unit).tell(Reload())
     return True
-
-
-keep_old_names(globals())

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from itertools import count
 from typing import TypeVar
 
-from kernel._aliases import keep_old_names
 from kernel.errors import Failed
 
 from ....stored_versions import PlannedChange, StoredVersions
@@ -32,6 +31,3 @@ async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[
         if tries >= (EDIT_TRIES if reservation is None else CLAIM_TRIES):
             break
     raise Failed("too many concurrent changes to the same units; nothing was changed")
-
-
-keep_old_names(globals())

@@ -45,7 +45,6 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.version import OPERATES_VOLUMES
 from fleet.volumes import _emptying, dependents, kept, operations
 from fleet.volumes.operations import RUNNING_MAX, is_in_place, may_cancel
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....leader.scheduling import inventory
@@ -510,6 +509,3 @@ def _not_running(fleet: FleetMirror, units: list[str], is_move: bool) -> tuple[l
         elif not any(state.is_well(record.run_id) for state in states):
             starting.append(unit)
     return starting, failing
-
-
-keep_old_names(globals())

@@ -29,7 +29,6 @@ from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, Replicate
 from fleet.volumes import _emptying, host_paths, missing_paths, old_copies, presence
 from fleet.volumes import operations as volume_operations
 from fleet.volumes.usage import is_awaited
-from kernel._aliases import keep_old_names
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....leader.scheduling import inventory
@@ -314,6 +313,3 @@ async def show_path(call: Call, args: VolumeArguments) -> Any:
 async def path_here(call: Call, args: VolumeArguments) -> str:
     """Return the directory of a volume on this machine."""
     return await with_volumes(call, lambda volumes: volumes.path(args.volume))
-
-
-keep_old_names(globals())
