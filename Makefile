@@ -1,13 +1,12 @@
 # `make demo` shows what Argosy does, `make test` proves it.  CONTRIBUTING.md explains the other targets.
 
 PACKAGES := actors argosy brain cli fleet gateway host kernel metrics runners transport
-# The system's Python if it has all that is needed: the package uses it, and it is faster than a default build of pyenv.
-IS_COMPLETE := -c 'import ensurepip, sysconfig, tomllib; open(sysconfig.get_path("include") + "/Python.h")' 2>/dev/null
-PYTHON ?= $(shell /usr/bin/python3 $(IS_COMPLETE) && echo /usr/bin/python3 || echo python3)
+PYTHON_VERSION := $(shell cat .python-version)
+PYTHON ?= python$(PYTHON_VERSION)
 VENV := .venv
 BIN := $(CURDIR)/$(VENV)/bin
-INSTALLED := $(VENV)/.installed
-INSTALLED_TEST := $(VENV)/.installed-test
+INSTALLED := $(VENV)/.installed-$(PYTHON_VERSION)
+INSTALLED_TEST := $(VENV)/.installed-test-$(PYTHON_VERSION)
 COLLECTED := $(VENV)/.collected
 QUICK_READY := $(VENV)/.quick-ready
 # Exact versions of everything that is installed here; `make lock` renews them.
@@ -42,9 +41,6 @@ APP ?=
 ARCH :=
 # The tree again, with its hot path compiled and an environment of its own: benchmarks and long tests run there.
 COMPILED := .cache/compiled
-# It uses the system's Python, as the package and the image do, if that has the same version and the module venv.
-ABI := -c 'import ensurepip, sysconfig; print(sysconfig.get_config_var("SOABI"))' 2>/dev/null
-SHIPPED_PYTHON ?= $(if $(filter $(shell $(BIN)/python $(ABI)),$(shell /usr/bin/python3 $(ABI))),/usr/bin/python3,$(PYTHON))
 DEMO_DIR ?= .argosy/demo$(if $(ENGINE),-containers)$(if $(STORE),-etcd)
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Compiled modules are kept, whatever the environment says: a host would compile itself at every start.
@@ -53,17 +49,23 @@ export PYTHONDONTWRITEBYTECODE :=
 .PHONY: demo demo-update chaos check test test-fast test-slow test-all test-compiled test-os fuzz soak bench wheel deb compiled \
 	test-area test-debian13 test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-quick debian-test debian-qemu app-tools
 
-$(BIN)/python:
-	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Argosy needs Python 3.11 or newer; set PYTHON=")'
-	$(PYTHON) -m venv $(VENV) || { echo "the module venv is missing; as root: apt-get install python3-venv" >&2; exit 1; }
+# An environment of another Python is made again.
+ENVIRONMENT := $(VENV)/bin/python$(PYTHON_VERSION)
+$(ENVIRONMENT):
+	@$(PYTHON) -V 2>/dev/null | grep -qF 'Python $(PYTHON_VERSION).' || { printf '%s\n' \
+		"Argosy needs Python $(PYTHON_VERSION), and '$(PYTHON)' is missing or has another version. Get it in one of these ways:" \
+		"  uv python install $(PYTHON_VERSION)" \
+		"  micromamba create -p ~/python -c conda-forge python=$(PYTHON_VERSION)" \
+		"If it is not on your PATH, name it: make PYTHON=~/python/bin/python$(PYTHON_VERSION)" >&2; exit 1; }
+	$(PYTHON) -m venv --clear $(VENV)
 
 # The build runs in this environment, so that its tools have exact versions, too.
-$(INSTALLED): pyproject.toml constraints.txt | $(BIN)/python
+$(INSTALLED): pyproject.toml constraints.txt | $(ENVIRONMENT)
 	$(PIP) hatchling editables setuptools
 	$(PIP) --no-build-isolation --editable .
 	@touch $@
 
-$(INSTALLED_TEST): pyproject.toml constraints.txt | $(BIN)/python
+$(INSTALLED_TEST): pyproject.toml constraints.txt | $(ENVIRONMENT)
 	$(PIP) hatchling editables setuptools
 	$(PIP) --no-build-isolation --editable '.[test]'
 	@touch $@ $(INSTALLED)
@@ -160,12 +162,12 @@ image: compiled
 compiled: $(WHEEL)
 	mkdir -p $(COMPILED)
 	find $(COMPILED) -mindepth 1 -maxdepth 1 ! -name .venv -exec rm -rf {} +
-	tar -c --exclude=__pycache__ --anchored --exclude=dist --exclude=build * .ci .gitignore | tar -x -C $(COMPILED)
+	tar -c --exclude=__pycache__ --anchored --exclude=dist --exclude=build * .ci .gitignore .python-version | tar -x -C $(COMPILED)
 	$(PYTHON) -m zipfile -e dist/*.whl $(COMPILED)
 	rm -r $(COMPILED)/*.dist-info $(COMPILED)/cli/example_files $(COMPILED)/cli/deploy_files $(COMPILED)/bench/results
 	ln -s $(CURDIR)/bench/results $(COMPILED)/bench/results
 	ln -s $(CURDIR)/.git $(COMPILED)/.git
-	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST) PYTHON=$(SHIPPED_PYTHON)
+	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST)
 
 # On a fresh machine, apt and pip each keep one core busy.
 test-setup:

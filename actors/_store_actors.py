@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from brain import snapshot
 from brain.raft import Config, Message
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from .operator.call import Authority
 
 #: Starts the actor ``control``, given the actor ``raft``.
-StartControl: TypeAlias = Callable[[Ref, Router, System], Ref]
+type StartControl = Callable[[Ref, Router, System], Ref]
 #: Messages that are accepted from a machine which this one does not know as a member.
 _FROM_OUTSIDERS = (Message, SnapshotChunk, StillMember)
 #: The restart limit of a host's own actors: it allows for occasional kills by chaos tests, and stops a crash loop.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from kernel.turns import Turns
 
@@ -14,8 +14,6 @@ FILE_CHARS_MIN = 256
 TURN_RECORDS = 1_000
 TURN_ROWS = 100
 TURN_FREED = 20_000
-
-T = TypeVar("T")
 
 
 class Pace:
@@ -56,7 +54,7 @@ def emptying(collections: Iterable[dict[Any, Any] | set[Any]]) -> Iterator[None]
                 yield
 
 
-def batches(items: Iterable[T], size_of: Callable[[T], int], count_max: int, size_max: int) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T], size_of: Callable[[T], int], count_max: int, size_max: int) -> Iterator[list[T]]:
     """Split items into batches within both limits; an item that is too large by itself is a batch of its own."""
     batch: list[T] = []
     total = 0

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from brain.records import Change
 from brain.store import Event, Item, StoreError, prefix_end
@@ -41,7 +41,6 @@ from .replica.window import Window
 Then = Callable[[Any, BaseException | None], None]
 #: Gets a key that has changed, its item and its previous one; None where it does not exist.
 OnChange = Callable[[bytes, Item | None, Item | None], None]
-Items = TypeVar("Items", bound=Mapping[bytes, Item])
 #: Prefixes that may have a key for each unit of the fleet.
 PER_UNIT = (UNITS, PLACES, STATES, MOVES, DONE)
 #: Seconds between attempts to start a mirror.
@@ -91,7 +90,7 @@ class Feed:
         self._on_end(is_refused)
 
 
-class Follower(ABC, Generic[Items]):
+class Follower[Items: Mapping[bytes, Item]](ABC):
     """A follower reads the keys with a prefix for one actor, and then follows their changes."""
 
     items: Items

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -37,8 +36,6 @@ VERSIONS_KEPT = 10
 VERSIONS_BYTES_MAX = 256 * 1024
 #: The most units whose files are replaced in one transaction.
 AT_ONCE_MAX = 50
-
-T = TypeVar("T")
 
 
 class Begun(Struct, frozen=True, omit_defaults=True):
@@ -106,7 +103,7 @@ class StoredVersions:
 
 
 @dataclass(frozen=True, slots=True)
-class PlannedChange(Generic[T]):
+class PlannedChange[T]:
     """A transaction, and what the command answers once it is written."""
 
     answer: T

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -43,7 +43,6 @@ from .operator.command import Command
 from .storage.messages import HOLD_S, MOUNTER, REPAIR_S, Connect, Hold, Release, Repair, Settle
 from .volume_pauses import Quiesce, Resume
 
-T = TypeVar("T")
 #: The name of the actor on every machine.
 WORKER = "volumes"
 #: Seconds for which a request waits for the end of its step.
@@ -181,7 +180,7 @@ class Workers:
         self._router = router
         self._here = here
 
-    async def ask(self, machine: str, request: Request, kind: type[T], seconds: float) -> T:
+    async def ask[T](self, machine: str, request: Request, kind: type[T], seconds: float) -> T:
         """Send a request to a machine's worker, and return its answer as the type ``kind``."""
         answer = await self._actor.ask(self._ref(machine, WORKER), _command(request), seconds)
         return msgspec.convert(answer, kind, builtin_types=(bytes,))
@@ -460,7 +459,7 @@ class VolumeWorker(Actor):
         finally:
             await self.ask(self.system.find(MOUNTER), Release(step.copy_of, step.operation, step.snapshot), HOLD_S)
 
-    async def _on_storage(self, work: Callable[[Replicated], T]) -> T:
+    async def _on_storage[T](self, work: Callable[[Replicated], T]) -> T:
         """Run blocking work on the replicated storage, outside the actor's thread."""
         port = self._replicated
         if port is None:
@@ -483,7 +482,7 @@ class VolumeWorker(Actor):
         access.offset = piece.offset + len(data)
         return answer
 
-    async def _call(self, work: Callable[[], T]) -> T:
+    async def _call[T](self, work: Callable[[], T]) -> T:
         """Run blocking work on the local volumes, outside the actor's thread."""
         done: T = await self.outcome(lambda done: self._volumes.call(work, done))
         return done

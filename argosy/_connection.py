@@ -5,7 +5,6 @@ from __future__ import annotations
 import subprocess
 import sys
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -17,7 +16,6 @@ from transport.errors import RemoteError
 
 from ._errors import Invalid, Timeout, Unavailable, of_code, of_exit
 
-T = TypeVar("T")
 #: Seconds beyond the timeout, in which a host says what it was still waiting for.
 _ANSWER_S = 5.0
 
@@ -38,7 +36,7 @@ class Connection:
         self._session = ClientSession(context and str(path), endpoint, timeout)
         self._client = self._session.client()
 
-    def call(self, command: Command, answer: type[T]) -> T:
+    def call[T](self, command: Command, answer: type[T]) -> T:
         """Execute a verb."""
         try:
             return msgspec.convert(self._session.try_call(command, self.timeout + _ANSWER_S), answer)
@@ -49,7 +47,7 @@ class Connection:
         except UnreachableError as error:
             raise Unavailable("link_lost", f"the cluster is not reachable: {with_context(error)}") from None
 
-    def run(self, arguments: list[str], answer: type[T]) -> T:
+    def run[T](self, arguments: list[str], answer: type[T]) -> T:
         """Run a command that prints JSON.  A process of its own keeps the output of builds from the caller's."""
         where = [f"--context={self._session.context}", f"--endpoint={self._session.endpoint}"]
         command = [sys.executable, "-P", "-m", "argosy", *where, *arguments]

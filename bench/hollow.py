@@ -220,7 +220,7 @@ def _start_units(
     after, result.early_snapshots = fleet.use(), len(fleet.saving())
     later = _idle(fleet, IDLE_S)  # the first sample may have seen work left over from the start of the machines
     result.early_percent = 100 * max(later[0])
-    idle = list(map(min, idle[0], later[0])), list(map(min, idle[1], later[1]))
+    idle = list(map(min, idle[0], later[0], strict=False)), list(map(min, idle[1], later[1], strict=False))
     seconds = after.at - before.at
     voters = _shares(before.voters_s, after.voters_s, seconds)
     machines = _shares(before.machines_s, after.machines_s, seconds)

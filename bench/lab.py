@@ -11,13 +11,12 @@ from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from . import wrk
 from .hosts import ArgosyCluster
 from .peers import EtcdCluster
 
-T = TypeVar("T")
 #: Debian packages of the programs that rows need.
 PACKAGES = {
     "etcd": "etcd-server",
@@ -138,7 +137,7 @@ class Lab:
         if missing:
             raise MissingError(f"as root: apt-get install {' '.join(missing)}")
 
-    def shared(self, start: Callable[[Lab], AbstractContextManager[T]]) -> T:
+    def shared[T](self, start: Callable[[Lab], AbstractContextManager[T]]) -> T:
         """What ``start`` sets up; consecutive rows share it, until one asks for something else."""
         if self._shared[0] is not start:
             self.unshare()
@@ -189,7 +188,7 @@ class Lab:
             raise wrk.WrkError("the keys could not be put within 12 s")
 
 
-def in_turns(rounds: int, names: Iterable[str], measure: Callable[[str], T]) -> dict[str, list[T]]:
+def in_turns[T](rounds: int, names: Iterable[str], measure: Callable[[str], T]) -> dict[str, list[T]]:
     """Measure each in turn, so many rounds; every other round begins with the last one."""
     out: dict[str, list[T]] = {name: [] for name in names}
     for turn in range(rounds):
@@ -198,7 +197,7 @@ def in_turns(rounds: int, names: Iterable[str], measure: Callable[[str], T]) -> 
     return out
 
 
-def median_round(ours: list[T], theirs: list[T], figure: Callable[[T], float]) -> tuple[T, T]:
+def median_round[T](ours: list[T], theirs: list[T], figure: Callable[[T], float]) -> tuple[T, T]:
     """Return both results of the round with the median ratio. Of two in the middle, it is the lower one."""
     rounds = sorted(zip(ours, theirs, strict=True), key=lambda pair: figure(pair[0]) / figure(pair[1]))
     return rounds[(len(rounds) - 1) // 2]

@@ -8,7 +8,6 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import TypeVar
 
 import uvloop
 
@@ -21,7 +20,6 @@ from .lab import Lab, median, percentile
 from .table import Row
 
 _PATIENCE_S = 20.0
-E = TypeVar("E", bound=Event)
 
 
 def _weight(pid: int) -> tuple[int, int]:
@@ -37,7 +35,7 @@ def _weight(pid: int) -> tuple[int, int]:
 async def _one(processes: Processes, unit: str) -> tuple[float, int, int]:
     events: asyncio.Queue[Event] = asyncio.Queue()
 
-    async def the(kind: type[E]) -> E:
+    async def the[E: Event](kind: type[E]) -> E:
         while True:
             event = await asyncio.wait_for(events.get(), _PATIENCE_S)
             if isinstance(event, kind):

@@ -5,12 +5,10 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from http.client import HTTPException
-from typing import TypeVar
 
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-T = TypeVar("T")
 #: Seconds that anything but the measured work may take.
 PATIENCE_S = 60.0
 
@@ -19,7 +17,7 @@ class OverdueError(Exception):
     """Something did not come about in time; the text says what."""
 
 
-def until(what: str, condition: Callable[[], T], seconds: float = PATIENCE_S, look_s: float = 0.02) -> T:
+def until[T](what: str, condition: Callable[[], T], seconds: float = PATIENCE_S, look_s: float = 0.02) -> T:
     """Look again and again until the condition gives something true, and return that."""
     deadline = time.monotonic() + seconds
     last: object = None

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 #: (term, kind, data); the index is its position in the log
-Entry: TypeAlias = tuple[int, int, bytes]
+type Entry = tuple[int, int, bytes]
 
 
 class EntryKind:

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Generic, NoReturn, TypeVar
+from typing import NoReturn
 
 import click
 
@@ -22,7 +22,6 @@ from transport.errors import RemoteError
 
 from .session import TIMED_OUT, UNREACHABLE, ClientSession, die, is_transient
 
-T = TypeVar("T")
 #: The exit status after Ctrl-C, as a shell gives it.
 INTERRUPTED = 130
 #: Seconds to wait for one answer.
@@ -60,7 +59,7 @@ class Advice:
         return f"the cluster goes on with {self.operation}: {'; '.join(hints)}"
 
 
-class Follower(ABC, Generic[T]):
+class Follower[T](ABC):
     """Polls an operation until it is finished.  A subclass says what to ask, and shows the answers."""
 
     def __init__(self, session: ClientSession) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from actors.operator.command import Command
 from kernel.errors import Exit, Failed, outcome_of
@@ -28,7 +28,6 @@ if TYPE_CHECKING:  # its HTTP client is slow to import
     from actors.operator.verb import Query
     from transport.local import LocalClient
 
-_Answer = TypeVar("_Answer")
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
 #: Seconds of a command's timeout that are reserved to find out why there was no answer.
 STATUS_S = 1.0
@@ -140,10 +139,10 @@ def is_transient(error: Exception) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Reply(Generic[_Answer]):
+class Reply[Answer]:
     """An answer with its type, and as the host has sent it."""
 
-    value: _Answer
+    value: Answer
     #: This is for ``--json``.  It has the keys that only a newer host knows, and no defaults for those that an older
     #: host lacks.
     plain: Any
@@ -283,16 +282,16 @@ class ClientSession:
             raise RemoteError(Failed.code, reason)
         return self.try_ask(command.verb, timeout, **command.args)
 
-    def fetch(self, query: Query[_Answer], timeout: float | None = None) -> _Answer:
+    def fetch[Answer](self, query: Query[Answer], timeout: float | None = None) -> Answer:
         """Like :meth:`call`, but returns the answer with its type."""
         return query.read(self.call(query.command, timeout))
 
-    def fetch_reply(self, query: Query[_Answer], timeout: float | None = None) -> Reply[_Answer]:
+    def fetch_reply[Answer](self, query: Query[Answer], timeout: float | None = None) -> Reply[Answer]:
         """Like :meth:`fetch`, for a command that also prints the answer as JSON."""
         plain = self.call(query.command, timeout)
         return Reply(query.read(plain), plain)
 
-    def try_fetch(self, query: Query[_Answer], timeout: float | None = None) -> _Answer:
+    def try_fetch[Answer](self, query: Query[Answer], timeout: float | None = None) -> Answer:
         """Like :meth:`fetch`, but raises the error."""
         return query.read(self.try_call(query.command, timeout))
 

@@ -16,7 +16,7 @@ from .apps.rehearsals.records import REHEARSALS, Purpose, Rehearsals
 from .deploy.restart import RESTARTS, RestartRecord
 from .ingress import certificates
 from .operation_row import Operation
-from .records import Orders, R, RebalancePlan, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
+from .records import Orders, RebalancePlan, Record, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
 from .records.updates import State
 from .retirement import records as retirement
 from .steering.records import TOUR, Tour
@@ -217,7 +217,7 @@ def of_tour(_: str, tour: Tour) -> Operation:
 Source = Callable[[str, bytes], Operation | None]
 
 
-def _source(record: type[R], describe: Callable[[str, R], Operation | None]) -> Source:
+def _source[R: Record](record: type[R], describe: Callable[[str, R], Operation | None]) -> Source:
     return lambda name, value: describe(name, record.load(value))
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import signal
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TypeAlias
 
 from .unitfile.spec import ExecCommand, UnitSpec
 
@@ -193,4 +192,4 @@ class Changed:
     """The state has changed, and must be reported."""
 
 
-Action: TypeAlias = Run | Kill | Arm | Extend | Disarm | FindMain | Changed
+type Action = Run | Kill | Arm | Extend | Disarm | FindMain | Changed

@@ -8,7 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 from actors.replica.distance import stored_machines
 from actors.replica.messages import ReplicaStatus
@@ -36,7 +36,6 @@ from .v3.queues import Queues
 
 logger = logging.getLogger("argosy.gateway")
 
-T = TypeVar("T")
 
 #: Threads that verify passwords; more would only take the processor from the store.
 PASSWORD_THREADS = 1
@@ -136,14 +135,14 @@ class Backend:
 
     # -- threads ---------------------------------------------------------------------------
 
-    def run_listing(self, work: Callable[[], T], then: Callable[[T | None], None]) -> None:
+    def run_listing[T](self, work: Callable[[], T], then: Callable[[T | None], None]) -> None:
         """Run a large listing in its own thread, so that password checks do not wait for it; None if it failed."""
         self._run(self._listing_thread, work, then)
 
-    def _run_password_check(self, work: Callable[[], T], then: Callable[[T | None], None]) -> None:
+    def _run_password_check[T](self, work: Callable[[], T], then: Callable[[T | None], None]) -> None:
         self._run(self._password_threads, work, then)
 
-    def _run(self, threads: ThreadPoolExecutor, work: Callable[[], T], then: Callable[[T | None], None]) -> None:
+    def _run[T](self, threads: ThreadPoolExecutor, work: Callable[[], T], then: Callable[[T | None], None]) -> None:
         def done(future: asyncio.Future[T]) -> None:
             if future.cancelled():
                 return

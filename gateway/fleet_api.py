@@ -11,7 +11,7 @@ import binascii
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import parse_qsl, unquote
 
 from actors.operator.arguments import UnitFile
@@ -42,8 +42,8 @@ _UNIT_KEYS = frozenset({"name", "desiredState", "options", "currentState", "mach
 PREFIXES = ("/fleet/v1/", "/v1-alpha/")
 
 #: An object of fleet's API, as JSON; and an HTTP status with the body, if there is one.
-Entity: TypeAlias = dict[str, Any]
-Answer: TypeAlias = tuple[int, Entity | None]
+type Entity = dict[str, Any]
+type Answer = tuple[int, Entity | None]
 
 
 class Stops:

@@ -37,7 +37,7 @@ CONTENDED_S_MAX = 10.0
 CHECK_S = 1.0
 
 #: Yields after each step: True if the next one has to wait for ``wake``.
-Steps = Generator[bool, None, None]
+Steps = Generator[bool]
 
 
 class LargeRead(ABC):

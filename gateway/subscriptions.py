@@ -11,15 +11,13 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from actors.replica.messages import CORRUPT, Query, ReplicaError, Unwatch, Watch, Watched
 from actors.replica.watches import bytes_of
 from brain.store import Event, Store, StoreError
 from brain.watch import WatchHub, part_of
 from kernel.errors import ArgosyError
-
-T = TypeVar("T")
 
 #: Steps of jobs in one turn of the loop, and the least and the most seconds that they get.
 STEPS_PER_TURN = 200
@@ -88,7 +86,7 @@ class Batch:
         self.events = events
         self._made: dict[Hashable, Any] = {}
 
-    def once(self, form: Hashable, make: Callable[[], T]) -> T:
+    def once[T](self, form: Hashable, make: Callable[[], T]) -> T:
         """``make()``, called once for each form."""
         if form not in self._made:
             self._made[form] = make()

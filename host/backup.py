@@ -10,7 +10,6 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 from uuid import uuid4
 
 import click
@@ -36,7 +35,6 @@ from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 from transport.local import SOCKET_NAME, LocalClient
 
-T = TypeVar("T")
 #: Seconds without output after which a dump command has failed, unless its time limit was raised.
 SILENT_S = 3600.0
 #: Seconds that a request waits for output, that the host has to answer, and between attempts to reach it.
@@ -112,7 +110,7 @@ class LocalHost:
                     self._loan(volume, action, str)
             time.sleep(_WAIT_S)
 
-    def _loan(self, volume: str, action: backup_verbs.LoanAction, kind: type[T]) -> T:
+    def _loan[T](self, volume: str, action: backup_verbs.LoanAction, kind: type[T]) -> T:
         return self._ask(backup_verbs.LOAN_HERE(volume, self._snapshot, action), kind)
 
     def writers(self, volumes: tuple[str, ...], seconds: float) -> dict[str, list[Writer]]:
@@ -166,7 +164,7 @@ class LocalHost:
             how = (answer.error or f"exit status {answer.code}") if answer.code else "its standard output is empty"
             raise VolumeError(f"the dump command of {writer.unit} has failed: {how}")
 
-    def _ask(self, command: Command, kind: type[T], seconds: float = _ANSWER_S) -> T:
+    def _ask[T](self, command: Command, kind: type[T], seconds: float = _ANSWER_S) -> T:
         try:
             return msgspec.convert(self._client.ask(command, seconds), kind, builtin_types=(bytes,))
         except (RemoteError, ClientTimeout, UnreachableError) as error:

@@ -17,7 +17,7 @@ import logging
 import sys
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from functools import partial
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 import pykka
 from pykka import messages
@@ -37,7 +37,6 @@ from .timer import Timer
 
 logger = logging.getLogger("argosy.actor")
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 #: The types of Pykka's internal messages, which Pykka handles itself. All others go to a handler or to ``on_receive``.
 _PYKKA_MESSAGE_TYPES = frozenset((ActorStop, messages.ProxyCall, messages.ProxyGetAttr, messages.ProxySetAttr))
@@ -50,7 +49,7 @@ MAILBOX_MESSAGES_MAX = 100_000
 _handled_types: dict[Callable[..., Any], tuple[type, ...]] = {}
 
 
-def handles(*types: type) -> Callable[[F], F]:
+def handles[F: Callable[..., Any]](*types: type) -> Callable[[F], F]:
     """Return a decorator that makes a method the handler of these message types.
 
     A message is matched by its exact type, so the handler does not receive instances of subclasses.

@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 #: What a document consists of.
-Value: TypeAlias = "bool | int | str | Sequence[Value] | Mapping[str, Value]"
+type Value = bool | int | str | Sequence[Value] | Mapping[str, Value]
 
 #: Keys that need no quotes in TOML.
 _BARE_KEY = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")

@@ -12,7 +12,7 @@ import queue
 import sys
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pykka
 
@@ -22,7 +22,6 @@ from .current import current, forbid_blocking
 if TYPE_CHECKING:
     from ._pykka import OptExcInfo
 
-T = TypeVar("T")
 
 logger = logging.getLogger("argosy.actor")
 
@@ -30,7 +29,7 @@ _lock = threading.Lock()  # guards completion of every future: held for a few in
 _UNSET = _Unset()
 
 
-class Future(pykka.Future[T], Generic[T]):
+class Future[T](pykka.Future[T]):
     """Set once, by value or by exception; callbacks run in the thread that sets it."""
 
     _get_hook = None

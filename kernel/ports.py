@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from kernel.errors import ArgosyError
 
@@ -19,7 +19,6 @@ from .findings import Findings, Question
 from .guard_reports import GuardReport
 from .slot_contents import SlotComparison
 
-T = TypeVar("T")
 #: Disk operations, in order.
 Operations = list[tuple[Any, ...]]
 #: Seconds that a machine has to answer :meth:`Net.knock`.
@@ -176,7 +175,7 @@ class Volumes(Protocol):
     each method with that argument can be repeated after a crash.  Every method raises :class:`VolumeError`.
     """
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Do something off the actor's thread; ``done(value, error)`` is called on its dispatcher's."""
 
     def path(self, volume: str) -> str:
@@ -386,7 +385,7 @@ class Slots(Protocol):
     def chunks(self) -> Chunks:
         """What this machine has of all images."""
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Do something off the actor's thread, one after another; ``done(value, error)`` on its dispatcher's."""
 
     def check_commands(self) -> list[str]:

@@ -19,11 +19,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, Protocol, TypeVar
+from typing import Literal, NamedTuple, Protocol
 
 from .errors import ArgosyError
 
-T = TypeVar("T")
 #: ``block``: ext4 on an image, mounted on one machine; ``shared``: a folder that is mounted on many.
 Kind = Literal["block", "shared"]
 #: The names of volumes and snapshots in the storage.
@@ -118,7 +117,7 @@ class Replicated(Protocol):
     process, but not a reboot.
     """
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Do something off the actor's thread, beside other calls; ``done(value, error)`` is for ``Actor.outcome``."""
 
     def configure(self, connection: Connection | None) -> None:

@@ -17,16 +17,15 @@ actor stops or restarts is closed.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 
 from ._defects import report_if_defect
 
-T = TypeVar("T")
 #: Continues a coroutine with a value, or raises an error in it.  Called once, in the actor's own turn.
-Resume: TypeAlias = Callable[[Any, BaseException | None], None]
+type Resume = Callable[[Any, BaseException | None], None]
 
 
-class Wait(Generic[T]):
+class Wait[T]:
     """A handler awaits a ``Wait`` to suspend itself. ``begin`` is then called with the function that resumes it."""
 
     __slots__ = ("begin",)

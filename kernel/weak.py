@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import ParamSpec
 from weakref import WeakMethod
 
-P = ParamSpec("P")
 
-
-def weakly(method: Callable[P, object]) -> Callable[P, None]:
+def weakly[**P](method: Callable[P, object]) -> Callable[P, None]:
     """Call a bound method as long as its object exists."""
     reference = WeakMethod(method)
 

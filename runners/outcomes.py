@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def report(work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+def report[T](work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
     """Do the work, and pass ``done`` its result or its error."""
     try:
         result = work()

@@ -26,7 +26,7 @@ def pytest_configure() -> None:
     witness.is_on = True
 
 
-def _watched(item: pytest.Item) -> Generator[None, None, None]:
+def _watched(item: pytest.Item) -> Generator[None]:
     """Run one phase of a test, and fail it for the errors that the test has not announced."""
     patterns = [mark.args[0] for mark in item.iter_markers(PROVOKES)]
     first = len(witness.records)
@@ -48,15 +48,15 @@ def _found(first: int, patterns: list[str]) -> str:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None]:
     yield from _watched(item)
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     yield from _watched(item)
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     yield from _watched(item)

@@ -8,12 +8,10 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 from http.client import HTTPException
-from typing import Any, TypeVar
+from typing import Any
 
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
-
-T = TypeVar("T")
 
 #: Seconds within which whatever a healthy cluster does is done, on a machine that is slow and busy.
 PATIENCE_S = 150.0
@@ -38,7 +36,9 @@ def new_exits() -> list[str]:
     return [text for alarm in ALARMS.copy() for text in alarm()]
 
 
-def wait_until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S, look_s: float = LOOK_S) -> T:
+def wait_until[T](
+    what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_S, look_s: float = LOOK_S
+) -> T:
     """Look until the condition gives something true, and return that; fail after ``seconds``, or on an alarm."""
     first = time.monotonic()
     last: Any = None

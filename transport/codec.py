@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import fields, is_dataclass
 from types import UnionType
-from typing import Any, Final, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, get_args, get_origin, get_type_hints
 
 from msgspec import Struct, to_builtins
 from msgspec.structs import astuple
@@ -20,10 +20,9 @@ from kernel import cbor
 #: How deep a message may nest.
 DEPTH_MAX: Final = 24
 
-T = TypeVar("T")
 #: The fields of a message as plain data, and the reverse.
-ToWire: TypeAlias = Callable[[Any], Sequence[Any]]
-FromWire: TypeAlias = Callable[[list[Any]], Any]
+type ToWire = Callable[[Any], Sequence[Any]]
+type FromWire = Callable[[list[Any]], Any]
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -46,7 +45,9 @@ _by_number: dict[int, _Type] = {}
 _by_class: dict[type, _Type] = {}
 
 
-def wire(number: int, to_wire: ToWire | None = None, from_wire: FromWire | None = None) -> Callable[[type[T]], type[T]]:
+def wire[T](
+    number: int, to_wire: ToWire | None = None, from_wire: FromWire | None = None
+) -> Callable[[type[T]], type[T]]:
     """Register a dataclass under a stable number."""
 
     def register(cls: type[T]) -> type[T]:

@@ -5,9 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Generic, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 #: Seconds after which the next attempt begins beside those that have not ended.
 HEAD_START_S = 0.25
@@ -15,14 +13,14 @@ HEAD_START_S = 0.25
 GRACE_S = 1.0
 
 
-class Reached(NamedTuple, Generic[T]):
+class Reached[T](NamedTuple):
     """An endpoint has answered."""
 
     link: T
     is_ready: bool
 
 
-def race(
+def race[T](
     attempts: Sequence[Callable[[], Reached[T]]],
     close: Callable[[T], None],
     seconds: float,
@@ -51,7 +49,7 @@ def race(
         begun.close_all_but(chosen)
 
 
-class _Attempts(Generic[T]):
+class _Attempts[T]:
     """Not ``concurrent.futures``: its import delays the start of a command, and its threads delay the end."""
 
     def __init__(self, close: Callable[[T], None]) -> None:

@@ -12,14 +12,13 @@ import ssl
 import stat
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, NoReturn, TypeVar
+from typing import NoReturn
 
 from .subjects import Subject
 from .tls import IdentityError
 
 logger = logging.getLogger("argosy.tls")
 
-_T = TypeVar("_T")
 
 #: Largest certificate, key, list of authorities or revocation list.
 FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -148,17 +147,17 @@ def describe(error: OSError) -> str:
     return reason.lower().replace("_", " ") if reason else error.strerror or str(error) or type(error).__name__
 
 
-class _Reloaded(Generic[_T]):
+class _Reloaded[T]:
     """What was last made successfully from some files."""
 
-    def __init__(self, paths: tuple[str, ...], load: Callable[[dict[str, bytes]], _T]) -> None:
+    def __init__(self, paths: tuple[str, ...], load: Callable[[dict[str, bytes]], T]) -> None:
         self._paths = paths
         self._load = load
-        self._value: _T | None = None
+        self._value: T | None = None
         self._contents: dict[str, bytes] = {}  # that it was made from
         self._problem = ""
 
-    def current(self) -> _T:
+    def current(self) -> T:
         """Contents are compared: time stamps are too coarse for a file that is written twice in a row."""
         try:
             contents = {path: _read(path) for path in self._paths}

@@ -10,7 +10,7 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -33,7 +33,6 @@ from .backlog import Backlog, joined
 from .messages import Copy, Find
 
 logger = logging.getLogger("argosy.events")
-T = TypeVar("T")
 
 #: Seconds between two writes, between two that have no events, and after one that has failed.
 WRITE_S = 1.0
@@ -98,7 +97,7 @@ class EventRecorder(StoreClient):
                 self._is_filling = True
                 self.start_task(self._fill_gaps())
 
-    async def _call(self, work: Callable[[], T]) -> T:
+    async def _call[T](self, work: Callable[[], T]) -> T:
         answer: T = await self.outcome(lambda done: self._archive.call(work, done))
         return answer
 

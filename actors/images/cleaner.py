@@ -9,7 +9,6 @@ import logging
 import math
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -33,7 +32,6 @@ from .stored import StoredImages
 
 logger = logging.getLogger("argosy.images")
 
-T = TypeVar("T")
 #: Seconds between checks of the free space, and between cleanings while there is enough.
 CHECK_S = 30.0
 CLEAN_S = 600.0
@@ -97,10 +95,10 @@ class ImageCleaner(StoreClient):
         except UNAVAILABLE as error:
             return replace(cleaned, problem=str(error))
 
-    async def _work(self, work: Callable[[], T]) -> T:
+    async def _work[T](self, work: Callable[[], T]) -> T:
         return await in_thread(self, self._images, work)
 
-    async def _read(self, function: Callable[[Store], T]) -> T:
+    async def _read[T](self, function: Callable[[Store], T]) -> T:
         answer: T = await self.ask(self.raft_ref, Query(function, linearizable=True), 6.0)
         return answer
 

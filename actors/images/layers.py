@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from fleet.images.port import Download, Images
 from kernel.errors import CodedError, Failed
@@ -15,7 +15,6 @@ from ..blobs.pieces import DAMAGED, Piece, Position
 if TYPE_CHECKING:  # A client that pushes an image does not need to import the actor system.
     from kernel.turns import Turns
 
-T = TypeVar("T")
 #: The size of the samples that show whether a piece is worth compressing, and their distance.
 SAMPLE_BYTES = 4 * 1024
 SAMPLE_STEP = 128 * 1024
@@ -53,7 +52,7 @@ def unpacked(piece: Piece) -> bytes:
     return data
 
 
-async def in_thread(turns: Turns, images: Images, work: Callable[[], T]) -> T:
+async def in_thread[T](turns: Turns, images: Images, work: Callable[[], T]) -> T:
     """The result of blocking work; an error of the disk is raised as :class:`Failed`."""
     try:
         result: T = await turns.outcome(lambda done: images.call(work, done))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from brain import commands
 from brain.commands import Compare, Operation
@@ -18,7 +17,6 @@ from ..ports import Ports
 from ..replica.messages import Range
 from ..secret_keys import Decrypt, Encrypt
 
-T = TypeVar("T")
 #: Seconds for a request about a secret, which may go to all voters.
 SECRET_S = 15.0
 
@@ -40,7 +38,7 @@ class Job:
         """Seconds since 1970."""
         return self.ports.clock.wall()
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Call the issuer in a thread, unless the host has ceased to lead."""
         if not self._actor.active or self._actor.term != self._term:
             raise NotWritten("this host's term as leader is over")

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from dataclasses import replace as changed
 from functools import lru_cache, partial
 from itertools import takewhile
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -42,7 +41,6 @@ from ..store_client import Mirror, StoreClient
 
 logger = logging.getLogger("argosy.network")
 
-T = TypeVar("T")
 #: The actor's name, which is also the source of its problems, and what those begin with.
 NETWORK_ACTOR = "network"
 PROBLEM = "network broken: "
@@ -130,7 +128,7 @@ class NetworkManager(StoreClient):
         self._wake()
         return promise
 
-    async def _call(self, work: Callable[[], T]) -> T:
+    async def _call[T](self, work: Callable[[], T]) -> T:
         result: T = await self.outcome(partial(self._overlay.call, work))
         return result
 

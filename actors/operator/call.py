@@ -15,7 +15,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
@@ -41,7 +41,6 @@ from .clone_guard import guard, with_clones
 from .command import Command
 from .fleet_mirror import FleetMirror
 
-T = TypeVar("T")
 #: Seconds before a read is repeated that no quorum has confirmed.
 _REPEAT_READ_S = 0.2
 
@@ -164,7 +163,7 @@ class Call:
 
     # -- the store ------------------------------------------------------------------------------
 
-    async def read(self, function: Callable[[Store], T], linearizable: bool = True) -> T:
+    async def read[T](self, function: Callable[[Store], T], linearizable: bool = True) -> T:
         """What ``function`` returns for the store as it is now; not linearizable: as this host knows it."""
         while True:
             try:
@@ -184,7 +183,7 @@ class Call:
         """
         self._reads_deadline = deadline
 
-    async def until(self, condition: Callable[[], T | None], seconds: float) -> T | None:
+    async def until[T](self, condition: Callable[[], T | None], seconds: float) -> T | None:
         """As :meth:`FleetMirror.until`, but None when the time is up: the reason may take several turns to find."""
         try:
             value: T = await self.fleet.until(condition, seconds, str)
@@ -251,11 +250,8 @@ class Right(Enum):
     ADMINISTER = "an administrator"
 
 
-A = TypeVar("A", bound=Arguments)
-
-
 @dataclass(frozen=True, slots=True)
-class Definition(Generic[A]):
+class Definition[A: Arguments]:
     """How a command is executed, and who may send it."""
 
     right: Right

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from inspect import isawaitable
-from typing import Any, TypeAlias
+from typing import Any
 
 from fleet._output import resolved_in
 from fleet.unitfile import names, syntax
@@ -41,7 +41,7 @@ from .verb import unknown_verb
 from .verbs import blob
 from .write_rights import authorize
 
-Commands: TypeAlias = Mapping[str, Definition[Any]]
+type Commands = Mapping[str, Definition[Any]]
 #: The verbs that an agent may send to the control actor of another machine.
 AGENTS_VERBS = (
     "authority",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from brain.keyspace import count_between
 from brain.store import Item, prefix_end
@@ -41,7 +41,7 @@ from fleet.records import (
     MachineRecord,
     Orders,
     PlaceRecord,
-    R,
+    Record,
     StateRecord,
     UnitRecord,
     key_of,
@@ -146,9 +146,6 @@ class Index(Protocol):
         """A mirror was read again."""
 
 
-X = TypeVar("X", bound=Index)
-
-
 def _instances_key(template: str) -> bytes:
     return key_of(UNITS, template.partition("@")[0] + "@")
 
@@ -200,7 +197,7 @@ class FleetMirror:
         self._machines = None
         self._older = {}
 
-    def index(self, kind: Callable[[FleetMirror], X]) -> X:
+    def index[X: Index](self, kind: Callable[[FleetMirror], X]) -> X:
         """The index of a class; it is made when it is first asked for."""
         if kind not in self._indexes:
             self._indexes[kind] = kind(self)
@@ -338,7 +335,7 @@ class FleetMirror:
         """The mirror of a prefix; empty if this host does not follow it."""
         return self._mirrors[prefix].items if prefix in self._mirrors else {}
 
-    def _record(self, kind: type[R], key: bytes, item: Item) -> R:
+    def _record[R: Record](self, kind: type[R], key: bytes, item: Item) -> R:
         """A value, decoded once for each of its versions."""
         kept, most = (self._of_units, OF_UNITS_MAX) if key.startswith(PER_UNIT) else (self._records, RECORDS_MAX)
         known = kept.get(key)
@@ -349,7 +346,7 @@ class FleetMirror:
         record: R = known[1]
         return record
 
-    def find(self, kind: type[R], prefix: bytes, name: str) -> R | None:
+    def find[R: Record](self, kind: type[R], prefix: bytes, name: str) -> R | None:
         """The record of a name below a prefix."""
         key = key_of(prefix, name)
         item = self.items(prefix).get(key)
@@ -388,7 +385,7 @@ class FleetMirror:
         first = _instances_key(template)
         return count_between(items.store.live, first, prefix_end(first)) if isinstance(items, Window) else 0
 
-    def _records_of(self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
+    def _records_of[R: Record](self, kind: type[R], prefix: bytes, unit: str, on: str) -> dict[str, R]:
         items = self.items(prefix)
         found = {}
         for machine in (on,) if on else self._indexed.by_unit[prefix].machines(unit):

@@ -7,6 +7,7 @@ from typing import Any
 
 from . import _accepted_advice
 from ._state import _backup_histories
+from .arguments import Arguments
 from .call import Call, Definition, Right
 from .commands import blobs, names
 from .commands.app import (
@@ -119,7 +120,7 @@ from .commands.volume import (
     volumes,
 )
 from .troubles import _costs, distances, own_proxies, volatile_paths, watches
-from .verb import A, Verb
+from .verb import Verb
 from .verbs import _app_preview as preview_verbs
 from .verbs import _app_project as project_verbs
 from .verbs import _interruptions as interruption_verbs
@@ -168,7 +169,7 @@ from .verbs._exposure import EXPOSURE
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
 
 
-def _define(
+def _define[A: Arguments](
     verb: Verb[..., A],
     right: Right,
     run: Callable[[Call, A], Any],

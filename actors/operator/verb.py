@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, ParamSpec, TypeVar, cast
+from typing import cast
 
 import msgspec
 
@@ -13,10 +13,6 @@ from kernel.errors import BadRequest
 from .arguments import Arguments
 from .command import Command
 
-P = ParamSpec("P")
-A = TypeVar("A", bound=Arguments)
-R = TypeVar("R")
-S = TypeVar("S")
 #: Every release begins the error for an unknown verb with this text, and clients of every release look for it.
 _UNKNOWN = "no command is called"
 #: The class of the arguments of each verb that has been imported.
@@ -38,24 +34,24 @@ def is_unknown_verb(error: BaseException) -> bool:
     return str(error).startswith(_UNKNOWN)
 
 
-class Deferred(Generic[R]):
+class Deferred[R]:
     """Decorates a function that imports the type of an answer, so that only the commands that read it load it."""
 
     def __init__(self, load: Callable[[], type[R]]) -> None:
         self.load = load
 
 
-def optional(answer: type[R]) -> type[R | None]:
+def optional[R](answer: type[R]) -> type[R | None]:
     """Return the type of an answer that may be None.  The type checker takes no union for a class."""
     return cast("type[R | None]", answer | None)
 
 
-def either(one: type[R], other: type[S]) -> Deferred[R | S]:
+def either[R, S](one: type[R], other: type[S]) -> Deferred[R | S]:
     """Return the type of an answer that has one of two types. The type checker keeps a union only in this form."""
     return Deferred(lambda: cast("type[R | S]", one | other))
 
 
-class Verb(Generic[P, A]):
+class Verb[**P, A: Arguments]:
     """Makes the commands of one name.  It takes the same parameters as the class of its arguments.
 
     >>> from actors.operator.verbs import kv
@@ -79,13 +75,13 @@ class Verb(Generic[P, A]):
         """A command with those fields of ``arguments`` that differ from their defaults."""
         return Command(self.name, msgspec.to_builtins(arguments, builtin_types=(bytes,)))
 
-    def answering(self, answer: type[R] | Deferred[R]) -> TypedVerb[P, A, R]:
+    def answering[R](self, answer: type[R] | Deferred[R]) -> TypedVerb[P, A, R]:
         """Return the same verb with the type of its answer."""
         return TypedVerb(self.name, cast("Callable[P, A]", self.arguments), answer)
 
 
 @dataclass(frozen=True, slots=True)
-class Query(Generic[R]):
+class Query[R]:
     """A command, and the type of its answer."""
 
     command: Command
@@ -96,7 +92,7 @@ class Query(Generic[R]):
         return msgspec.convert(data, self.answer, builtin_types=(bytes,))
 
 
-class TypedVerb(Verb[P, A], Generic[P, A, R]):
+class TypedVerb[**P, A: Arguments, R](Verb[P, A]):
     """A verb whose answer has a type: ``session.fetch(verb.query(...))`` returns that type."""
 
     __slots__ = ("_answer",)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -41,7 +40,6 @@ from ..operator.command import Command
 from ..ports import Ports
 from ..replica.messages import Query
 
-T = TypeVar("T")
 #: The seconds to wait for the answer to one command.
 COMMAND_S = 300.0
 #: The seconds that a whole run may take. Its clone expires after the same time.
@@ -119,7 +117,7 @@ class Work:
         """Raise :class:`Interrupted` if the leader has changed or the application was removed."""
         self._item(REHEARSALS)
 
-    async def send(self, sponsor: Sponsor | None, command: Command, kind: type[T], tries: int = TRIES) -> T:
+    async def send[T](self, sponsor: Sponsor | None, command: Command, kind: type[T], tries: int = TRIES) -> T:
         """Execute a command with the rights of ``sponsor``, or of the host if that is None, and return the answer.
 
         The answer is converted to the type ``kind``. While the cluster is unavailable, the command is tried up to
@@ -236,7 +234,7 @@ class RunWork(Work):
         if self.wall() > self.run.began + RUN_S:
             raise Ended(Outcome.INCONCLUSIVE, f"it has not ended within {RUN_S / 3600:g} hours")
 
-    async def do(self, command: Command, kind: type[T], tries: int = TRIES) -> T:
+    async def do[T](self, command: Command, kind: type[T], tries: int = TRIES) -> T:
         """Execute a command with the rights of the run's sponsor."""
         return await self.send(self.run.sponsor, command, kind, tries)
 

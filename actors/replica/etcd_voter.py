@@ -352,9 +352,9 @@ class EtcdVoter(Actor):
         return True
 
     async def _new_lease(self) -> int:
-        self._lease = await self.outcome(lambda done: self._etcd.grant(LEASE_S, done))
-        self._renewed = self.now()
-        return self._lease
+        lease: int = await self.outcome(lambda done: self._etcd.grant(LEASE_S, done))
+        self._lease, self._renewed = lease, self.now()
+        return lease
 
     async def _stay_leader(self, known: _Known) -> None:
         """Renew the lease of the leader, which is this host."""

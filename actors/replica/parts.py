@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 from brain.store import Store, prefix_end
 from kernel.turns import Turns
@@ -13,12 +13,13 @@ from kernel.turns import Turns
 #: The keys of one part.
 PART_KEYS = 5_000
 
-T = TypeVar("T")
 #: Gets what a function returns for this host's replica.
 Read = Callable[[Callable[[Store], Any]], Awaitable[Any]]
 
 
-async def in_parts(turns: Turns, read: Read, prefix: bytes, find: Callable[[Store, bytes, bytes], list[T]]) -> list[T]:
+async def in_parts[T](
+    turns: Turns, read: Read, prefix: bytes, find: Callable[[Store, bytes, bytes], list[T]]
+) -> list[T]:
     """What ``find(store, low, high)`` returns for all keys with a prefix; the store may change between the parts."""
     found: list[T] = []
     low = prefix

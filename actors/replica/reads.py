@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import insort
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from brain.store import Store
 from kernel._defects import report_if_defect
@@ -33,7 +33,7 @@ TURN_S: Final = 0.005
 READS_MAX = 50_000
 
 #: What is to be read from the store, and who gets the result.
-_Asked: TypeAlias = tuple[Callable[[Store], Any], Promise]
+type _Asked = tuple[Callable[[Store], Any], Promise]
 
 
 class _Read:

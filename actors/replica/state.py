@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from brain.journal import Journal
 from brain.leases import LeaseKeeper, LogClock
@@ -28,7 +28,7 @@ from ..ports import Ports
 from .messages import CORRUPT, MemberInfo, ReplicaError, ReplicaStatus
 
 #: Called when a batch of disk operations has ended.
-DiskDone: TypeAlias = Callable[[DiskError | None], None]
+type DiskDone = Callable[[DiskError | None], None]
 #: Seconds of a Raft tick.
 TICK_S: Final = 0.05
 #: The most seconds between two ticks of a peer that is its cluster's only machine. It has nobody to hear from.

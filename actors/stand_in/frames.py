@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from brain.raft import Kind, Message
 from transport.codec import FrameError, decode, encode, pack, unpack
@@ -15,9 +15,9 @@ from ..replica.messages import KeepAlive
 FRAME_BYTES_MAX = 16 * 1024
 
 #: Writes a frame to a machine's control link.
-Send: TypeAlias = Callable[[str, bytes], None]
+type Send = Callable[[str, bytes], None]
 #: The answer to a renewal: TTLs in milliseconds by lease, 0 for one that has ended.
-Ttls: TypeAlias = dict[str, int]
+type Ttls = dict[str, int]
 
 
 class Request(NamedTuple):

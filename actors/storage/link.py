@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import ParamSpec, TypeVar
 
 from brain import commands
 from brain.commands import Compare
@@ -16,8 +15,6 @@ from kernel.replicated import Attachment, Replicated, Stored
 from ..local.store import StoreAccess
 from ..store_client import StoreClient
 
-P = ParamSpec("P")
-T = TypeVar("T")
 #: Seconds between two looks at something that another task or machine is about to finish.
 POLL_S = 0.05
 
@@ -38,7 +35,7 @@ class Link:
         self.store = StoreAccess(actor, actor.raft_ref)
         self._locked: set[Stored] = set()
 
-    async def call(self, method: Callable[P, T], *args: P.args, **named: P.kwargs) -> T:
+    async def call[**P, T](self, method: Callable[P, T], *args: P.args, **named: P.kwargs) -> T:
         """Run a method of the port off the actor's thread."""
         result: T = await self.actor.outcome(partial(self.port.call, partial(method, *args, **named)))
         return result

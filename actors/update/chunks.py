@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from kernel.errors import BadRequest
 from kernel.ports import Slots
@@ -11,10 +10,8 @@ from kernel.turns import Turns
 
 from ..blobs.pieces import Piece, Position
 
-T = TypeVar("T")
 
-
-async def in_slots(turns: Turns, slots: Slots, work: Callable[[], T]) -> T:
+async def in_slots[T](turns: Turns, slots: Slots, work: Callable[[], T]) -> T:
     """Run blocking work on the thread of the slots, and return its result."""
     result: T = await turns.outcome(lambda done: slots.call(work, done))
     return result

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace as changed
 
@@ -56,7 +55,6 @@ from .turn import OwnTurn
 
 logger = logging.getLogger("argosy.updater")
 
-T = TypeVar("T")
 _Steps = dict[Step, Callable[[Facts], Awaitable[None]]]
 #: Seconds between two polls of the facts.
 POLL_S = 0.5
@@ -197,7 +195,7 @@ class Updater(StoreClient):
     async def _change_record(self, change: Callable[[BootRecord], None]) -> None:
         self._boot = await self._in_slots(lambda: self._slots.change_record(change))
 
-    async def _in_slots(self, work: Callable[[], T]) -> T:
+    async def _in_slots[T](self, work: Callable[[], T]) -> T:
         return await in_slots(self, self._slots, work)
 
     async def _check_health(self) -> None:

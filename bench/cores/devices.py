@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from fleet.network.port import Done
 from fleet.notify.port import Message, Outcome
@@ -16,8 +15,6 @@ from runners.storage.event_archive import SqliteArchive
 from ..hollow_ports import HollowNetwork
 from .charges import Charges, Cost
 from .timeline import Loop, Thread
-
-T = TypeVar("T")
 
 
 class ChargedDisk(Disk):
@@ -69,7 +66,7 @@ class ChargedArchive(SqliteArchive):
         super().__init__(path, owner)
         self._worker = thread
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         timeline = self._worker.timeline
 
         def perform() -> None:

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -35,8 +34,6 @@ from tests.sim.images.yard import SimEngine
 from ..cores.timeline import Loop
 from ..hollow_ports import HollowMeter
 from .machines import Machine
-
-T = TypeVar("T")
 
 #: Seconds between two renewals of all leases, and between two batches of usage reports.
 _RENEW_S = 2.0
@@ -130,7 +127,7 @@ class Images:
         self.engine = SimEngine()
         self._loop = loop
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Do the work in the next turn of the event loop."""
         self._loop.call_soon(partial(report, work, done))
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 from unittest.mock import patch
 
 import msgspec
@@ -37,8 +36,6 @@ from .application import PASSWORD, deploy_arguments, secret_of
 from .records import KEYRING, blobs_of, machines_of, pushed_image
 from .stand_ins import Agents, Images
 from .watches import Watchers
-
-T = TypeVar("T")
 
 #: Virtual seconds between two checks of a condition.
 _LOOK_S = 0.002
@@ -111,7 +108,7 @@ class Voter:
         self.until(repr(message)[:80], lambda: future.done)
         return future.get()
 
-    def ask(self, command: Command, kind: type[T]) -> T:
+    def ask[T](self, command: Command, kind: type[T]) -> T:
         """Execute a command, and return its result."""
         return msgspec.convert(self._answer(self.host.actors.control, command), kind)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -40,10 +40,9 @@ tests_option = click.option(
     help="A shell command that must succeed in this service of the clone. Repeatable.",
 )
 pass_session = click.make_pass_decorator(ClientSession)
-F = TypeVar("F", bound=Callable[..., Any])
 
 
-def watched(listing: F) -> F:
+def watched[F: Callable[..., Any]](listing: F) -> F:
     """``--watch`` for a listing: it is repeated until Ctrl-C."""
 
     @click.option("--watch", "-w", "again", is_flag=True, help="Refresh the output until Ctrl-C.")

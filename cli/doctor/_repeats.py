@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Hashable, Iterable
-from typing import TypeVar
 
 from fleet.troubles.costs import row_of
 from fleet.troubles.report import Problem, some
 
-T = TypeVar("T")
 #: The different remedies that a terminal shows for one kind of finding.
 _REMEDIES_MAX = 3
 
@@ -86,7 +84,7 @@ def _without_names(finding: Problem, text: str) -> str:
     return text
 
 
-def _grouped(items: Iterable[T], key: Callable[[T], Hashable]) -> list[list[T]]:
+def _grouped[T](items: Iterable[T], key: Callable[[T], Hashable]) -> list[list[T]]:
     groups: dict[Hashable, list[T]] = {}
     for item in items:
         groups.setdefault(key(item), []).append(item)

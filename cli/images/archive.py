@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping
 from compression import zstd
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, TypeVar, cast
+from typing import IO, cast
 
 import msgspec
 from msgspec import Struct
@@ -26,7 +26,6 @@ from fleet.images.manifest import Digest
 
 from .docker import ImageError
 
-T = TypeVar("T")
 _GZIP = b"\x1f\x8b"
 _ZSTD = b"\x28\xb5\x2f\xfd"
 _READ_BYTES = 1024 * 1024
@@ -129,7 +128,7 @@ class Archive(Layered):
     def _read(self, path: str) -> bytes:
         return self._open(path).read(manifest.CONFIG_BYTES_MAX)
 
-    def _decode(self, path: str, kind: type[T]) -> T:
+    def _decode[T](self, path: str, kind: type[T]) -> T:
         try:
             return msgspec.json.decode(self._read(path), type=kind)
         except msgspec.DecodeError as error:

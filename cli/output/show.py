@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
@@ -19,13 +19,12 @@ from .terminal import visible, visible_line
 if TYPE_CHECKING:
     from actors.operator.verbs.machine import MachineRow
 
-_Row = TypeVar("_Row")
 #: The most problems of machines that a command prints in full.
 PROBLEMS_SHOWN = 10
 #: Titles of a table, and for each the key of its value in a row, or a function of the row.
-Columns: TypeAlias = Sequence[tuple[str, str | Callable[[Any], Any]]]
+type Columns = Sequence[tuple[str, str | Callable[[Any], Any]]]
 #: The same for rows with a type, against which the functions are checked.
-ColumnsOf: TypeAlias = Sequence[tuple[str, Callable[[_Row], object]]]
+type ColumnsOf[_Row] = Sequence[tuple[str, Callable[[_Row], object]]]
 
 
 # -- answers ------------------------------------------------------------------------------------
@@ -39,7 +38,7 @@ class Table:
     columns: Columns
 
     @classmethod
-    def of(cls, rows: Iterable[_Row], columns: ColumnsOf[_Row]) -> Table:
+    def of[Row](cls, rows: Iterable[Row], columns: ColumnsOf[Row]) -> Table:
         """Return the table of typed rows.  The titles must differ."""
         values = [{title: value_of(row) for title, value_of in columns} for row in rows]
         return cls(values, [(title, title) for title, _ in columns])
@@ -55,11 +54,11 @@ class _Attributes:
         return self._row.get(name)
 
 
-def for_plain_rows(columns: ColumnsOf[_Row]) -> Columns:
+def for_plain_rows[Row](columns: ColumnsOf[Row]) -> Columns:
     """Return the same columns for rows that are dictionaries."""
 
-    def adapted(value_of: Callable[[_Row], object]) -> Callable[[Mapping[str, object]], object]:
-        return lambda row: value_of(cast("_Row", _Attributes(row)))
+    def adapted(value_of: Callable[[Row], object]) -> Callable[[Mapping[str, object]], object]:
+        return lambda row: value_of(cast("Row", _Attributes(row)))
 
     return [(title, adapted(value_of)) for title, value_of in columns]
 

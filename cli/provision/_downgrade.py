@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from actors.operator.first_versions import MACHINE_VERSIONS, why_off
 from actors.operator.verb import Query
@@ -50,7 +50,6 @@ from .ssh_install import AddError
 _STORE_INSIDE_SINCE = "0.10.0"
 #: The most keys that are read at once. A host answers in a single turn.
 _KEYS_MAX = 10_000
-_Answer = TypeVar("_Answer")
 
 
 class Vanished(AddError):
@@ -60,7 +59,7 @@ class Vanished(AddError):
 class Fetch(Protocol):
     """Asks the cluster, and raises :class:`AddError` if it gets no answer."""
 
-    def __call__(self, query: Query[_Answer]) -> _Answer:
+    def __call__[Answer](self, query: Query[Answer]) -> Answer:
         """Return the answer."""
 
 

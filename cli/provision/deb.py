@@ -15,7 +15,10 @@ from pathlib import Path, PurePosixPath
 _MAGIC = b"!<arch>\n"
 _HEADER_BYTES = 60
 #: Higher levels take longer than sending the bytes that they save.
-_LEVEL = 6
+_COMPRESSION: dict[int, int] = {
+    zstd.CompressionParameter.compression_level: 6,
+    zstd.CompressionParameter.checksum_flag: 1,
+}
 
 
 class PackageError(Exception):
@@ -49,8 +52,7 @@ def _pack_tar(files: Tree) -> bytes:
     folders = {str(parent) for name in files for parent in PurePosixPath(name).parents} - {"."}
     packed = io.BytesIO()
     now = int(time.time())
-    options = {zstd.CompressionParameter.compression_level: _LEVEL, zstd.CompressionParameter.checksum_flag: 1}
-    with tarfile.open(fileobj=packed, mode="w:zst", options=options, format=tarfile.GNU_FORMAT) as archive:
+    with tarfile.open(fileobj=packed, mode="w:zst", options=_COMPRESSION, format=tarfile.GNU_FORMAT) as archive:
         for name in ["", *sorted(folders), *sorted(files, key=lambda name: (bool(files[name].link), name))]:
             entry = tarfile.TarInfo(f"./{name}")
             file = files.get(name, File(mode=0o755))

@@ -12,7 +12,6 @@ from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from actors.operator.arguments import PAGE_MAX
 from actors.operator.verb import Query
@@ -51,7 +50,6 @@ ANSWER_S = 10.0
 #: The reason with which the reboot lock is held.
 REASON = "upgrade of Argosy"
 UNATTENDED = "a machine on trial rolls back by itself, and keeps the reboot lock until the next 'cluster upgrade'"
-_Answer = TypeVar("_Answer")
 _NO_ANSWER = (RemoteError, ClientTimeout, UnreachableError)
 #: The first version whose hosts list the units of one machine.
 _PAGES_SINCE = "0.3.0"
@@ -399,7 +397,7 @@ class Upgrade:
     def _holders(self) -> list[tuple[str, HolderStatus]]:
         return [(lock.group, one) for lock in self._fetch(lock_verbs.STATUS.query()) for one in lock.holders]
 
-    def _fetch(self, query: Query[_Answer], until: float | None = None) -> _Answer:
+    def _fetch[Answer](self, query: Query[Answer], until: float | None = None) -> Answer:
         """Repeat a command that fails: the host that answers may be the one that restarts.
 
         With ``until``, a monotonic time, several commands share one limit for their retries.

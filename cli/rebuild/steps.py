@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -44,7 +43,6 @@ from ..settings.applying import apply_steps, plan_settings, problems_of, show_pl
 from .lost_cluster import LostCluster, SavedApplication
 from .report import MissingPart
 
-_Result = TypeVar("_Result")
 #: The most applications that are restored at once.  Each restore is a process on a voter.
 _RESTORES_MAX = 4
 #: The most records, and their bytes, in one transaction.
@@ -327,7 +325,7 @@ class Rebuilder:
             for temporary in names.values():
                 self._session.call(secret_verbs.DELETE(name=temporary))
 
-    def _attempt(self, subject: str, step: Callable[[], _Result]) -> _Result | None:
+    def _attempt[Result](self, subject: str, step: Callable[[], Result]) -> Result | None:
         """Take a step whose failure should not hold up the others.  It has printed its error by then."""
         try:
             return step()

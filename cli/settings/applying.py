@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 import click
 import msgspec
@@ -29,13 +28,12 @@ from ..output import volume_progress
 from ..output.show import PROBLEMS_SHOWN, cell
 from ..session import FAILED, USAGE, ClientSession, die, warn
 
-_Answer = TypeVar("_Answer")
 #: Seconds that a plan or a step may take at least.  Repositories, providers and a new storage take minutes.
 _STEP_S = 330.0
 _PURPOSES = {rehearsal_verbs.UPDATE.name: Purpose.UPDATE, rehearsal_verbs.VERIFY.name: Purpose.DRILL}
 
 
-def _fetch(session: ClientSession, query: Query[_Answer]) -> _Answer:
+def _fetch[Answer](session: ClientSession, query: Query[Answer]) -> Answer:
     try:
         return session.fetch(query, max(session.timeout, _STEP_S))
     except msgspec.ValidationError as error:

@@ -7,7 +7,6 @@ An error never quotes a value, because that may be a credential in the wrong pla
 from __future__ import annotations
 
 import re
-from typing import TypeVar
 
 import yaml
 from msgspec import Struct, inspect
@@ -17,7 +16,6 @@ from fleet.settings.spelling import Shape, document_of, fields_of, read_number, 
 from fleet.unitfile import syntax
 from kernel.documents import dump_yaml
 
-_S = TypeVar("_S", bound=Struct)
 #: The most bytes of a file, and the most values that it may have once its aliases are expanded.
 FILE_BYTES_MAX = 4 * 1024 * 1024
 _VALUES_MAX = 500_000
@@ -85,7 +83,7 @@ class _Reader:
         if not _STANDARD_TAG.fullmatch(node.tag):
             raise _error(node, path, "tags are not supported; put quotes around a value that begins with !")
 
-    def section(self, node: yaml.Node, section: type[_S], path: str) -> _S:
+    def section[S: Struct](self, node: yaml.Node, section: type[S], path: str) -> S:
         """Read a mapping whose keys are fixed."""
         fields = {field.encode_name: field for field in fields_of(section)}
         values = {}

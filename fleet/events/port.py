@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
 from kernel.errors import ArgosyError
 
 from .rows import EventRow, Loss, Selection, Why
-
-T = TypeVar("T")
 
 
 class ArchiveError(ArgosyError):
@@ -56,7 +54,7 @@ class Found(NamedTuple):
 class EventArchive(Protocol):
     """Events in bounded space on the disk.  ``call`` runs the other methods, which raise :class:`ArchiveError`."""
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Do something off the actor's thread, one after another; ``done(value, error)`` on any thread."""
 
     def head(self) -> Head:

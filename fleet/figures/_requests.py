@@ -42,7 +42,7 @@ class RequestMeter:
         for route in statistics.routes:
             counts = _counts_since(before, statistics, route)
             if any(counts) and (application := application_of(route)):
-                totals[application] = list(map(add, counts, totals.get(application, [0] * len(counts))))
+                totals[application] = list(map(add, counts, totals.get(application, [0] * len(counts)), strict=False))
         for application in nlargest(APPLICATIONS_MAX, totals, key=totals.__getitem__):
             self.rates[application] = [count / (now - then) for count in totals[application]]
 

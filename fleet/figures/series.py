@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -24,8 +24,8 @@ STEP_S_MIN = 10
 #: The most steps of a series.
 POINTS_MAX = KEPT_S // MINUTE_S
 
-Row: TypeAlias = Sequence[float | None]
-Column: TypeAlias = list[Amount | None]
+type Row = Sequence[float | None]
+type Column = list[Amount | None]
 
 
 class Rule(Enum):
@@ -38,7 +38,7 @@ class Rule(Enum):
     COUNT = "added"
 
 
-Columns: TypeAlias = Mapping[str, Rule]
+type Columns = Mapping[str, Rule]
 
 # The order is that of the stored rows: add columns only at the end.
 UNIT_COLUMNS: Columns = {

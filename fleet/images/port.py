@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct
 
-T = TypeVar("T")
 #: Gets the result of work on another thread, or its error.
-Done = Callable[[T | None, BaseException | None], None]
+type Done[T] = Callable[[T | None, BaseException | None], None]
 
 
 class Survey(Struct, frozen=True):
@@ -150,7 +149,7 @@ class Images(Protocol):
     def is_used(self) -> bool:
         """Whether the machine has ever kept a blob or pulled an image."""
 
-    def call(self, work: Callable[[], T], done: Done[T]) -> None:
+    def call[T](self, work: Callable[[], T], done: Done[T]) -> None:
         """Run blocking work on another thread."""
 
     def serve(self, deliver: Callable[[Download], None]) -> None:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from kernel.errors import ArgosyError
 
 from .certificates import AuthorityRecord, CertificateRecord
 from .records import IngressConfig
-
-T = TypeVar("T")
 
 
 class AcmeError(ArgosyError):
@@ -61,7 +59,7 @@ class Window(NamedTuple):
 class Issuer(Protocol):
     """Its methods block, so ``call`` runs them.  Keys are in PEM, and ``now`` is in seconds since 1970."""
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Do something off the actor's thread; ``done(value, error)`` may be called on any thread."""
 
     def new_key(self) -> bytes:

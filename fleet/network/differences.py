@@ -7,12 +7,9 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from itertools import compress, count
 from operator import is_not
-from typing import TypeVar
-
-T = TypeVar("T", bound=Hashable)
 
 
-def difference(before: Sequence[T], after: Sequence[T]) -> tuple[list[T], list[T]]:
+def difference[T: Hashable](before: Sequence[T], after: Sequence[T]) -> tuple[list[T], list[T]]:
     """Return the elements that were removed, and those that were added.  Repetitions count.
 
     The objects with which both sequences begin and end are neither compared nor hashed.
@@ -31,7 +28,7 @@ def difference(before: Sequence[T], after: Sequence[T]) -> tuple[list[T], list[T
 
 def _shared(first: Iterable[object], second: Iterable[object], limit: int) -> int:
     """Return the number of identical objects with which both begin, up to a limit."""
-    return min(next(compress(count(), map(is_not, first, second)), limit), limit)
+    return min(next(compress(count(), map(is_not, first, second, strict=False)), limit), limit)
 
 
 def element_changes(target: str, removed: Iterable[str], added: Iterable[str]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from kernel.errors import ArgosyError
 
@@ -13,7 +13,6 @@ from .plan import Applied, Plan, Survey
 from .ranges import bridge_address
 from .records import ENGINE_NETWORK, ENGINE_NETWORKS, NetworkConfig, PeerRecord
 
-T = TypeVar("T")
 #: Gets the output of a program, or a :class:`NetworkError`.  It fits ``Actor.outcome``.
 Done = Callable[[str | None, BaseException | None], None]
 #: Begins the problem of a unit whose machine is joining the network.
@@ -94,7 +93,7 @@ class ForeignChange:
 class Overlay(Protocol):
     """This machine's part of the private network.  ``call`` runs the methods that have no ``done``."""
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Do something off the actor's thread, one after another; ``done(value, error)`` is called from any thread."""
 
     def is_founder(self) -> bool:

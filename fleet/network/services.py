@@ -7,7 +7,7 @@ import zlib
 from collections import Counter
 from collections.abc import Callable
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from ..records import Record
 from .records import NETWORK
@@ -15,7 +15,6 @@ from .records import NETWORK
 if TYPE_CHECKING:  # The resolver imports this module, and needs no unit files.
     from ..unitfile.spec import UnitSpec
 
-K = TypeVar("K")
 
 #: :class:`ServiceRecord` by DNS name, without the domain.  The leader writes these three while the network is enabled.
 SERVICES = NETWORK + b"services/"
@@ -157,7 +156,7 @@ class Claims:
             _count_down(self._holders, alias, name)
 
 
-def _count_down(counters: dict[K, Counter[str]], key: K, counted: str) -> None:
+def _count_down[K](counters: dict[K, Counter[str]], key: K, counted: str) -> None:
     counters[key] -= Counter([counted])
     if not counters[key]:
         del counters[key]

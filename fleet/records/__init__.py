@@ -6,7 +6,7 @@ the stored name of a field never changes, though its name in the code may.
 """
 
 from .access import NONCE_BYTES, Access, AuditEntry, CurrentKey, EncryptedSecret, Role
-from .base import R, Record, dump_list
+from .base import Record, dump_list
 from .endpoints import (
     EndpointName,
     EndpointRecord,
@@ -162,7 +162,6 @@ __all__ = [
     "PlaceRecord",
     "PlannedMove",
     "PortMapping",
-    "R",
     "RebalancePlan",
     "Record",
     "ReleaseRollout",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -19,9 +19,6 @@ class Record(msgspec.Struct, frozen=True):
     def dump(self) -> bytes:
         """The stored form."""
         return msgspec.json.encode(self, order="sorted")
-
-
-R = TypeVar("R", bound=Record)
 
 
 def dump_list(records: Sequence[Record]) -> bytes:

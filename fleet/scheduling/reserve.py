@@ -29,9 +29,7 @@ def stranded(machine: str, units: Collection[str], state: Placements) -> dict[st
     return found
 
 
-def play_loss(
-    machine: str, units: Collection[str], state: Placements, found: dict[str, str]
-) -> Generator[None, None, None]:
+def play_loss(machine: str, units: Collection[str], state: Placements, found: dict[str, str]) -> Generator[None]:
     """Put the result of :func:`stranded` into ``found``, and yield after each unit.  Closing it restores ``state``."""
     with Trial(state) as trial:
         yield from trial.lose([machine])

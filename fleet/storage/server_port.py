@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ..records import Record
 from .cluster import COPIES_MIN, Member, Spread, StorageCluster
 from .daemons import Daemon
 from .status import StorageStatus
 
-T = TypeVar("T")
 #: Called once, on any thread.
-Done = Callable[[T | None, BaseException | None], None]
+type Done[T] = Callable[[T | None, BaseException | None], None]
 
 
 @dataclass(frozen=True, slots=True)

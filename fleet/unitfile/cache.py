@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Generic, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
-class Cache(Generic[P, T]):
+class Cache[**P, T]:
     """Works like ``functools.lru_cache``, but keeps its entries when ``capacity`` changes. Threads may share it."""
 
     def __init__(self, function: Callable[P, T], capacity: int) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import legacy, names, quoting, syntax
 from .dialect import Dialect
@@ -12,8 +12,6 @@ from .quoting import Backslash
 
 #: The instance name for which a template itself is checked: valid as a word, a number and a part of a path.
 ANY_INSTANCE = "1"
-
-S = TypeVar("S")
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +31,7 @@ class MachineSpecifiers:
 
 
 @dataclass(slots=True)
-class Draft(Generic[S]):
+class Draft[S]:
     """An incomplete spec, and further results of the key handlers."""
 
     spec: S

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from ..records import DistributionState
 from ..records._way_back import WayBack
 
-T = TypeVar("T")
 #: Packages whose upgrade restarts or replaces what runs containers and serves volumes.
 _DISRUPTIVE = re.compile(r"docker\.io|docker-ce|moby-engine|(moby-)?containerd(\.io)?|ceph(-.+)?|rbd-.+|librados\d+")
 
@@ -30,7 +29,7 @@ class Selection(NamedTuple):
 class Distribution(Protocol):
     """Methods other than :meth:`call` and :meth:`reboot` block, and raise ``OSError``."""
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Run blocking work outside the actors, one piece at a time."""
 
     def reboot(self) -> None:

@@ -13,7 +13,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Annotated, Any, NamedTuple, TypeVar
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 from cryptography.exceptions import InvalidSignature
@@ -35,8 +35,6 @@ _PRODUCT = r"[a-z0-9][a-z0-9.-]{0,31}"
 _HASH = r"[0-9a-f]{64}"
 #: The syntax of a channel's name, for messages.
 CHANNEL_FORM = "lower-case letters, digits, '.' and '-', at most 32 of them"
-
-S = TypeVar("S", bound="Signed")
 
 
 class ReleaseError(CodedError, ValueError):
@@ -110,14 +108,14 @@ class Envelope(Signed, frozen=True, forbid_unknown_fields=True):
     signatures: dict[str, str]
 
 
-def _parsed(kind: type[S], data: Any, what: str) -> S:
+def _parsed[S: Signed](kind: type[S], data: Any, what: str) -> S:
     try:
         return msgspec.convert(data, kind)
     except msgspec.ValidationError as error:
         raise _malformed(f"{what} is malformed: {error}") from None
 
 
-def _parsed_signed(kind: type[S], data: Any, what: str) -> S:
+def _parsed_signed[S: Signed](kind: type[S], data: Any, what: str) -> S:
     made = _parsed(kind, data, what)
     if "format" not in data:
         raise _malformed(f"{what} has no format")
@@ -249,7 +247,7 @@ class Entry:
     def extents(self) -> list[Extent]:
         """The chunks of a file with their positions."""
         sizes = self.sizes or [min(CHUNK_BYTES, self.size - at) for at in range(0, self.size, CHUNK_BYTES)]
-        return list(map(Extent, self.chunks, accumulate(sizes, initial=0), sizes))
+        return list(map(Extent, self.chunks, accumulate(sizes, initial=0), sizes, strict=False))
 
     def record(self) -> list[Any]:
         """Its row in the manifest."""

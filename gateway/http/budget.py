@@ -9,11 +9,10 @@ import logging
 import time
 from collections import OrderedDict
 from collections.abc import Iterator
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 logger = logging.getLogger("argosy.http")
 
-T = TypeVar("T")
 
 #: Bytes of requests and unread answers that one gateway buffers for all of its clients.
 GATEWAY_BYTES_MAX = 256 * 1024 * 1024
@@ -71,7 +70,7 @@ class Bytes(Shares):
         return own > SMALL_BYTES and self.has_share(client, GATEWAY_BYTES_MAX)
 
 
-class Deadlines(Generic[T]):
+class Deadlines[T]:
     """Clients with the same time limit, in the order of their deadlines."""
 
     def __init__(self, seconds: float) -> None:

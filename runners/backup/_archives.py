@@ -33,7 +33,7 @@ class _Node(msgspec.Struct):
     mtime: str = ""
 
 
-def archive(reading: Reading, snapshot: str, path: str, piece_bytes: int) -> Generator[bytes, None, None]:
+def archive(reading: Reading, snapshot: str, path: str, piece_bytes: int) -> Generator[bytes]:
     """Yield the archive in pieces, none of which is empty.  Raises :class:`VolumeError`."""
     node = _Node(path, "dir", mode=0o700) if path == "/" else _find(reading, snapshot, path)
     if node.type not in ("file", "dir"):

@@ -30,14 +30,14 @@ def _reading(repository: Repository, base: Path | None) -> Reading:
     return lambda name, *words: driver.reading([name, *more_connections(driver), *words], traffic_check(_SILENT_S))
 
 
-def _pieces(reading: Reading, snapshot: str) -> Generator[bytes, None, None]:
+def _pieces(reading: Reading, snapshot: str) -> Generator[bytes]:
     with reading("dump", snapshot, f"/{DUMP_FILE}") as call:
         while piece := call.read(PIECE_BYTES):
             yield piece
 
 
 class _Dump:
-    def __init__(self, pieces: Generator[bytes, None, None], failure: str) -> None:
+    def __init__(self, pieces: Generator[bytes], failure: str) -> None:
         """``pieces`` begins with the first request, which has time for that.  ``failure`` precedes its errors."""
         self.offset = 0
         self._failure = failure

@@ -17,7 +17,6 @@ from collections.abc import Mapping
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -25,7 +24,6 @@ from kernel.replicated import Connection, StorageError, StorageTimeout
 
 from .client_options import client_options
 
-T = TypeVar("T")
 SYSTEM_PYTHON = "/usr/bin/python3"
 BINDINGS = "python3-rados python3-rbd python3-cephfs"
 #: Seconds that a request may take unless it says otherwise, and after which Ceph's library gives up one operation.
@@ -180,7 +178,9 @@ class Helper:
                 return self._request(timeout_s, subject, method, arguments)
         return self._request(timeout_s, subject, method, arguments)
 
-    def ask(self, answer: type[T], subject: str, method: str, *arguments: object, timeout_s: float = OPERATION_S) -> T:
+    def ask[T](
+        self, answer: type[T], subject: str, method: str, *arguments: object, timeout_s: float = OPERATION_S
+    ) -> T:
         """As :meth:`do`, for an answer of this type."""
         return msgspec.convert(self.do(subject, method, *arguments, timeout_s=timeout_s), answer)
 

@@ -23,7 +23,7 @@ from fleet.network.attachments import Bridge, SavedAttachments
 from fleet.network.isolation import BridgePorts
 from fleet.network.port import Done, NetworkError
 from fleet.network.records import BRIDGES
-from fleet.records import R
+from fleet.records import Record
 from kernel.atomic_file import write_atomically
 
 from ..network.firewall import transactions
@@ -147,7 +147,7 @@ def _read_ports() -> dict[str, str]:
     }
 
 
-def _read(path: Path, kind: type[R]) -> R:
+def _read[R: Record](path: Path, kind: type[R]) -> R:
     """A file's record; an empty one if the file is missing or damaged."""
     try:
         return kind.load(path.read_bytes())

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from http.client import HTTPException
-from typing import Any, TypeVar
+from typing import Any
 
 from fleet.container._engine_settings import Settings
 from fleet.service import Exit
@@ -29,7 +29,6 @@ from kernel.unix_http import UnixConnection
 from ._engine_pulse import EnginePulse
 from ._engine_settings import engine_run, read_settings
 
-T = TypeVar("T")
 #: Seconds the engine has to answer a query, to send a signal, and to create or remove something.
 QUERY_S_MAX = 10.0
 SIGNAL_S_MAX = 5.0
@@ -234,7 +233,7 @@ class Engine:
         self._idle: list[Any] = []
         self._lock = threading.Lock()
 
-    def call(self, seconds: float, work: Callable[[Any], T]) -> T:
+    def call[T](self, seconds: float, work: Callable[[Any], T]) -> T:
         """Call ``work(client)`` with a deadline for each answer."""
         self._check_socket(seconds)
         self._was_reached = True
@@ -261,7 +260,7 @@ class Engine:
         self._release(client)
         return out
 
-    def patiently(self, query: Callable[[], T]) -> T:
+    def patiently[T](self, query: Callable[[], T]) -> T:
         """Repeat a query that gets no answer for up to ``AWAY_S_MAX``, unless there has never been an engine."""
         deadline = time.monotonic() + AWAY_S_MAX
         while True:
@@ -302,7 +301,7 @@ class Engine:
         for client in idle:
             client.close()
 
-    def _query(self, query: Callable[[Any], T]) -> T:
+    def _query[T](self, query: Callable[[Any], T]) -> T:
         """Treat a server error as no answer: it says nothing about the container."""
         try:
             return self.call(QUERY_S_MAX, query)

@@ -6,13 +6,12 @@ import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from ..machine._file_writes import FileWrites
 from .engine import Engine
 from .engine_events import EngineEvents
 
-T = TypeVar("T")
 #: Calls, and pulls, that run concurrently; further ones wait.
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
@@ -66,7 +65,7 @@ class EngineCalls:
                 await asyncio.wait(set(in_flight))
             yield
 
-    def call(self, unit: str, work: Callable[[], T]) -> asyncio.Future[T]:
+    def call[T](self, unit: str, work: Callable[[], T]) -> asyncio.Future[T]:
         """Run a blocking call once the limit allows it; it continues if the caller is cancelled."""
 
         async def limited() -> T:
@@ -75,17 +74,17 @@ class EngineCalls:
 
         return self._track(unit, self.loop.create_task(limited()))
 
-    def call_long(self, unit: str, work: Callable[[], T]) -> asyncio.Future[T]:
+    def call_long[T](self, unit: str, work: Callable[[], T]) -> asyncio.Future[T]:
         """As :meth:`call`, but outside the limit, so that it does not delay the calls of other units."""
         return self._track(unit, self.stream(work))
 
-    def _track(self, unit: str, task: asyncio.Future[T]) -> asyncio.Future[T]:
+    def _track[T](self, unit: str, task: asyncio.Future[T]) -> asyncio.Future[T]:
         in_flight = self._in_flight.setdefault(unit, set())
         in_flight.add(task)
         task.add_done_callback(in_flight.discard)
         return asyncio.shield(task)
 
-    def stream(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def stream[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Run what may block for long in a thread of its own, which does not delay the exit of this process."""
         future: asyncio.Future[T] = self.loop.create_future()
 

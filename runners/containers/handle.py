@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
@@ -74,7 +74,6 @@ from .socket_session import SocketSession
 from .start import ContainerStart, LeaseOver
 from .watch import PAUSED, ContainerWatch, drain
 
-T = TypeVar("T")
 #: Seconds in which the engine must answer each request about a command inside a container.  This does not limit the
 #: command itself, because docker-py waits for its output without a timeout.
 INSIDE_S_MAX = 300.0
@@ -264,7 +263,7 @@ class ContainerHandle(Handle):
     def check_busy(self, done: CheckDone) -> None:
         self._look(_activity.is_busy, done)
 
-    def _look(self, read: Callable[[int], T], done: Callable[[T | None], None]) -> None:
+    def _look[T](self, read: Callable[[int], T], done: Callable[[T | None], None]) -> None:
         """Read something about the container's first process, unless its engine is on another machine."""
         running = self._record.running
         if self._current is None or running is None or not running.start:
@@ -272,7 +271,7 @@ class ContainerHandle(Handle):
         else:
             self._check(partial(read, self._current.pid), done)
 
-    def _check(self, check: Callable[[], T | None], done: Callable[[T | None], None]) -> None:
+    def _check[T](self, check: Callable[[], T | None], done: Callable[[T | None], None]) -> None:
         """Run a check in a thread.  It is no task of this handle, because ``done`` must follow even after a close."""
         self._calls.stream(check).add_done_callback(lambda ended: done(None if ended.exception() else ended.result()))
 
@@ -398,7 +397,7 @@ class ContainerHandle(Handle):
         self._report(Lost(error, gone))
         self.close()
 
-    def _call(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _call[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         return self._calls.call(self.unit, work)
 
     # -- finding existing containers ------------------------------------------------------------------

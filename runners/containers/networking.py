@@ -13,7 +13,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from fleet.container import connection
 from fleet.container.arguments import EngineNetwork, Networking
@@ -29,7 +29,6 @@ from .engine_networks import NotCreated, StandIns
 from .record import CLUSTER, POD, SEAL, STORE, UNIT, ContainerContext
 from .seal import UnitSeal
 
-T = TypeVar("T")
 #: Seconds that a container waits for its pod, and that a pod waits for the containers of its previous run to stop.
 POD_WAIT_S = 30.0
 PAUSE_S = 0.25
@@ -51,7 +50,7 @@ class Connector:
         self._wanted = wanted
         self._stand_ins = StandIns(self._engine, context.labels[CLUSTER])
 
-    def _call(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _call[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         return self._context.calls.call(self._unit, work)
 
     async def _running(self, label: str, unit: str) -> list[ContainerState]:

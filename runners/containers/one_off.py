@@ -7,14 +7,13 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from fleet.workloads import NOT_CREATED, Ended, Event, Failed, Started
 
 from .engine import QUERY_S_MAX, Engine, EngineUnavailable, Missing, Refused
 from .session import ContainerSession
 
-T = TypeVar("T")
 #: Seconds that a detached container waits for its client; the others end with their leases.
 CLIENT_S_MAX = 30.0
 #: Seconds between two looks whether a start that waits was cancelled.
@@ -61,7 +60,7 @@ class Rendezvous:
                 future.set_exception(OSError(reason))
 
 
-def _resolve(future: Future[T], value: T) -> None:
+def _resolve[T](future: Future[T], value: T) -> None:
     with suppress(InvalidStateError):
         future.set_result(value)
 

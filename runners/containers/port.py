@@ -15,7 +15,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from fleet import workloads
 from fleet.container import _engine_settings
@@ -50,7 +49,6 @@ from .throwaway import run_throwaway
 
 logger = logging.getLogger("argosy.containers")
 
-T = TypeVar("T")
 #: Seconds between two checks whether the guard holds its lock.
 GUARD_CHECK_S = 5.0
 #: Seconds between two looks at the guard's process.
@@ -248,7 +246,7 @@ class Containers(workloads.Containers):
         throwaway = self._throwaways.pop(name, None) or ThrowawayService(self._context, name)
         self._run_step(name, throwaway.remove(), lambda _: done())
 
-    def _run_step(self, name: str, step: Coroutine[object, object, T], done: Callable[[T], None]) -> None:
+    def _run_step[T](self, name: str, step: Coroutine[object, object, T], done: Callable[[T], None]) -> None:
         async def run() -> None:
             done(await step)
 

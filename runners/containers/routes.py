@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from fleet.container.arguments import Networking
 from fleet.network.port import NetworkError
@@ -14,10 +13,8 @@ from ..network.programs import run_program
 from .channels import enter_network
 from .engine import ContainerState
 
-T = TypeVar("T")
 
-
-def in_network_of(container: ContainerState, work: Callable[[], T]) -> T:
+def in_network_of[T](container: ContainerState, work: Callable[[], T]) -> T:
     """Do something in the network namespace of a running container, or raise ``NetworkError``.  It blocks."""
 
     def inside() -> T:

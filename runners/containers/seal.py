@@ -15,7 +15,7 @@ import asyncio
 import os
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 
 from fleet.container.arguments import Networking
 from fleet.network import seal
@@ -28,7 +28,6 @@ from .engine import ContainerState, EngineUnavailable, Refused
 from .engine_calls import BackOff
 from .record import HOLDS, SEAL, STORE, ContainerContext
 
-T = TypeVar("T")
 #: The label of a holder that has a ticket.  Those of version 0.5.0 have none.
 _HAS_TICKET = "argosy.ticket"
 #: Seconds between two checks that a holder still runs.
@@ -52,7 +51,7 @@ class UnitSeal:
         #: False if the unit is known to need no holder, which saves all other units a call to the engine
         self.may_exist = False
 
-    def _call(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _call[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         return self._context.calls.call(self._unit, work)
 
     async def create(self, wanted: Networking) -> str:

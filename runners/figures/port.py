@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from queue import SimpleQueue
-from typing import TypeVar
 
 from fleet.figures.port import Measurement, Target
 from fleet.figures.series import Grid, Part, Row, Subject
@@ -22,7 +21,6 @@ from .machine import MachineReader
 from .rates import Rates
 from .units import UnitReader
 
-T = TypeVar("T")
 #: Requests for series that may wait for the thread.
 READS_MAX = 16
 #: Seconds that the end of the host waits for the last minute to be stored.
@@ -95,7 +93,7 @@ class HostMeter:
             self._queue.put(None)
             self._thread.join(CLOSE_S)
 
-    def _submit(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def _submit[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         self._queue.put(partial(report, work, done))
         if self._thread.ident is None:
             self._thread.start()

@@ -20,7 +20,7 @@ REPOSITORY = "argosy/pushed"
 _PATH = re.compile(rf"/v2/{REPOSITORY}/(manifests|blobs)/(sha256:[0-9a-f]{{64}})")
 
 #: The parts of a blob with a given digest; raises ``Failed``.
-ReadBlob = Callable[[str], AsyncGenerator[bytes, None]]
+ReadBlob = Callable[[str], AsyncGenerator[bytes]]
 
 
 class Endpoint(LoopbackRegistry):

@@ -7,7 +7,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from fleet.images.port import Done, Download, Images
@@ -21,7 +20,6 @@ from .layers import LayerFiles
 from .pulled import PulledImages
 from .space import PULL_FREE_BYTES_MIN
 
-T = TypeVar("T")
 #: Threads for the disk, the engine and compression; they start when they are needed.
 THREADS = 6
 #: Seconds to wait for the next part of a blob: the actor that delivers it may have been restarted.
@@ -59,7 +57,7 @@ class _Download:
         if sent is not None:
             sent(None, Failed("the engine has ended the download") if self._is_over else None)
 
-    async def parts(self) -> AsyncGenerator[bytes, None]:
+    async def parts(self) -> AsyncGenerator[bytes]:
         is_last = False
         try:
             while not is_last:
@@ -104,7 +102,7 @@ class HostImages(Images):
     def is_used(self) -> bool:
         return self._folder.exists()
 
-    def call(self, work: Callable[[], T], done: Done[T]) -> None:
+    def call[T](self, work: Callable[[], T], done: Done[T]) -> None:
         self._threads.submit(report, work, done)
 
     def serve(self, deliver: Callable[[Download], None]) -> None:
@@ -145,7 +143,7 @@ class HostImages(Images):
             finally:
                 endpoint.close()
 
-    def _read(self, digest: str) -> AsyncGenerator[bytes, None]:
+    def _read(self, digest: str) -> AsyncGenerator[bytes]:
         download = _Download(digest, self._loop)
         self._deliver(download)
         return download.parts()

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -29,7 +29,6 @@ from .space import Space, space_of
 
 logger = logging.getLogger("argosy.images")
 
-T = TypeVar("T")
 #: The engine's status for an image that a container uses.
 _IN_USE = 409
 
@@ -215,7 +214,7 @@ def _of_repository(image: str, others: list[str] | None) -> list[str]:
     return [names.canonical(other) for other in others or () if names.split(other)[0] == names.split(image)[0]]
 
 
-def _reported(work: Callable[[], T]) -> T:
+def _reported[T](work: Callable[[], T]) -> T:
     try:
         return work()
     except (Refused, EngineUnavailable) as error:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cached_property
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from fleet.ingress.certificates import AuthorityRecord
 from fleet.ingress.issuer import Account, Issued, Issuer, Pending, Window
@@ -18,13 +18,11 @@ from ..machine.threads import call_in_thread
 if TYPE_CHECKING:
     from .acme_client import AcmeClient
 
-T = TypeVar("T")
-
 
 class HostIssuer(Issuer):
     """Works in daemon threads, so that a silent server cannot delay the end of the host."""
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         call_in_thread("certificates", work, done)
 
     def new_key(self) -> bytes:

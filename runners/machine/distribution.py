@@ -17,7 +17,6 @@ import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from fleet.programs import PROGRAMS
 from fleet.records import DistributionState
@@ -30,7 +29,6 @@ from ._kept_updates import KEEP, KeptUpdates
 from .facts import os_release
 from .programs import version_of
 
-T = TypeVar("T")
 #: Seconds to wait for other users of apt, and between two attempts.
 LOCK_S = 600.0
 AGAIN_S = 10.0
@@ -102,7 +100,7 @@ class HostDistribution(Distribution):
         self._scan_problem = ""
         self._scan_at = -math.inf
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         def run() -> None:
             try:
                 with self._busy:

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def call_in_thread(name: str, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+def call_in_thread[T](name: str, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
     """Call ``done`` with the result or the error.  The thread delays neither other work nor the end of the host."""
 
     def run() -> None:

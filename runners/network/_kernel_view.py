@@ -5,15 +5,12 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 #: The multicast groups of rtnetlink(7): links, and the addresses and routes of IPv4 and of IPv6.
 _GROUPS = 0x1 | 0x10 | 0x40 | 0x100 | 0x400
 
 
-class KernelView(Generic[T]):
+class KernelView[T]:
     """Keeps the result of ``read``, which lists them. It is for one thread, and for that thread's namespace."""
 
     def __init__(self, read: Callable[[], T]) -> None:

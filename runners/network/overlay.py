@@ -13,7 +13,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -53,7 +52,6 @@ from .vxlan import configure_vxlan
 from .wireguard import WireGuard, missing_wireguard
 from .worker import Worker
 
-T = TypeVar("T")
 #: Checks that may run on a machine at the same time.
 CHECKS_MAX = 4
 #: Where a lock for each network namespace is kept.
@@ -93,7 +91,7 @@ class HostOverlay(Overlay):
         self._verified: object = None  # what the rules depended on when they were last found in order
         self._tested: object = None  # the installation of the programs when they last all worked
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         self._worker.call(work, done)
 
     def is_founder(self) -> bool:

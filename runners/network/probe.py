@@ -13,7 +13,6 @@ import socket
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
 
 from fleet.network.port import NetworkError
 from fleet.network.ranges import SUBNET_PREFIX, bridge_address, hardware_address, probe_address
@@ -22,7 +21,6 @@ from fleet.network.records import BRIDGE
 from .links import run_batch
 from .programs import PROGRAM_S_MAX
 
-T = TypeVar("T")
 #: The TCP port on which a probe accepts connections, and the name of its port on the bridge.
 PROBE_PORT = 7002
 PROBE_INTERFACE = "argosy-probe"
@@ -84,7 +82,7 @@ class Probe:
             while True:
                 self._listener.accept()[0].close()
 
-    def _inside(self, work: Callable[[], T]) -> T:
+    def _inside[T](self, work: Callable[[], T]) -> T:
         result: Future[T] = Future()
 
         def run() -> None:

@@ -7,7 +7,6 @@ import logging
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import TypeVar
 
 from fleet.network import seal
 from fleet.network.port import NetworkError
@@ -17,7 +16,6 @@ from .programs import run_program
 
 logger = logging.getLogger("argosy.network")
 
-T = TypeVar("T")
 #: Seconds before a failed update is repeated, and for which a refused address may still turn out to be a peer.
 _RETRY_S = 1.0
 _SETTLE_S = 2.0
@@ -74,7 +72,7 @@ class SealedNamespace:
         self._reader = self._updating = None
         self._thread.shutdown(wait=False, cancel_futures=True)
 
-    def _inside(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _inside[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         if self._is_closed:
             raise OSError("its container has ended")
         return self._loop.run_in_executor(self._thread, work)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from fleet.network.port import NetworkError, ProgramFailed
 
@@ -13,10 +12,8 @@ from .._defects import report_port_defect
 
 logger = logging.getLogger("argosy.network")
 
-T = TypeVar("T")
 
-
-def with_network_errors(work: Callable[[], T]) -> T:
+def with_network_errors[T](work: Callable[[], T]) -> T:
     """Do the work, and raise each of its errors as a :class:`NetworkError`.  A defect is also reported."""
     try:
         return work()
@@ -36,7 +33,7 @@ class Worker:
     def __init__(self, name: str, threads: int = 1) -> None:
         self._executor = ThreadPoolExecutor(threads, name)
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """``done(value, error)`` is called on the worker's thread; every error is a :class:`NetworkError`."""
 
         def run() -> None:

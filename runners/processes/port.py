@@ -16,7 +16,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from fleet import workloads
 from fleet.records._sides import name_on_side, unit_of
@@ -36,7 +36,6 @@ from . import conditions, proc
 from .shim_handle import ShimHandle
 from .shims import Shims
 
-T = TypeVar("T")
 #: Largest EnvironmentFile=, in bytes.
 ENVIRONMENT_BYTES_MAX = 1024 * 1024
 #: Seconds for which a free port is not handed out again.
@@ -190,7 +189,7 @@ class Processes(workloads.Processes):
         """The directory with the current log of a unit, and the one with its log of earlier placements here."""
         return self.folder(unit), self._base / "logs" / folder_name(unit)
 
-    def _in_thread(self, done: Callable[[T], None], work: Callable[..., T], *arguments: Any) -> None:
+    def _in_thread[T](self, done: Callable[[T], None], work: Callable[..., T], *arguments: Any) -> None:
         future = self._loop.run_in_executor(None, work, *arguments)
         future.add_done_callback(lambda ended: None if ended.cancelled() else done(ended.result()))
 

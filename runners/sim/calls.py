@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from kernel.sim import SimMachine
 
-T = TypeVar("T")
 
-
-def call_later(
+def call_later[T](
     machine: SimMachine,
     work: Callable[[], T],
     done: Callable[[T | None, BaseException | None], None],

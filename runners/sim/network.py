@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from fleet.network.attachments import Bridge, SavedAttachments
 from fleet.network.check import Finding, Result, Step, Target
@@ -12,8 +11,6 @@ from fleet.network.plan import ETHERNET_MTU, Applied, Plan, Survey, path_mtu
 from fleet.network.port import Done, MachineNetwork, NetworkError, NetworkState, Overlay, ProgramFailed
 from fleet.network.ranges import Route, collision
 from fleet.network.records import NetworkConfig, PeerRecord
-
-T = TypeVar("T")
 
 
 class SimOverlay(Overlay):
@@ -36,7 +33,7 @@ class SimOverlay(Overlay):
         self._received = Counter[str]()
         self._scripts = scripts
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         try:
             result = work()
         except NetworkError as error:

@@ -6,7 +6,6 @@ import errno
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from kernel.replicated import (
     NAME_PATTERN,
@@ -24,7 +23,6 @@ from kernel.sim import SimMachine
 
 from .calls import call_later
 
-T = TypeVar("T")
 #: Seconds of one call, and of one that gets no answer.
 STEP_S = 0.05
 TIMEOUT_S = 5.0
@@ -109,7 +107,7 @@ class SimReplicated(Replicated):
         self._clients = storage.clients.setdefault(machine.name, {})
         self._connection: Connection | None = None
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         call_later(self._machine, work, done, _duration_s)
 
     def configure(self, connection: Connection | None) -> None:

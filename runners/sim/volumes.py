@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 from fleet.backups.volume_backups import BEFORE_RESTORE
 from kernel.backups import Repository, Snapshot
@@ -16,7 +15,6 @@ from kernel.sim import SimMachine
 from .calls import call_later
 from .replicated import SimStorage
 
-T = TypeVar("T")
 #: Bytes of one piece of a stream, and seconds of one step.
 PIECE_BYTES = 4
 STEP_S = 0.05
@@ -50,7 +48,7 @@ class SimVolumes(Volumes):
         self._streams: dict[str, _Stream] = {}
         self._copied = copied if copied is not None else {}  # what each path had when it was copied
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         call_later(self._machine, work, done, lambda _: STEP_S / 2)
 
     def path(self, volume: str) -> str:

@@ -8,12 +8,9 @@ import shlex
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 from .. import boot
 from .store import Slots
-
-T = TypeVar("T")
 
 
 class HostSlots(Slots):
@@ -28,7 +25,7 @@ class HostSlots(Slots):
         self._reboot = reboot
         self._thread = ThreadPoolExecutor(1, "slots")
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Run ``work`` in the thread, then ``done(value, error)`` on the event loop."""
 
         def ended(future: asyncio.Future[T]) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import TypeVar
 
 import msgspec
 import urllib3
@@ -17,7 +16,6 @@ from .clouds import PAGES_MAX, Cloud, rejected_token, unknown_address
 _NAME = "DigitalOcean"
 _ENDPOINT = "https://api.digitalocean.com/v2"
 _PAGE_SIZE = 200
-_T = TypeVar("_T")
 
 
 class _Region(Struct):
@@ -101,7 +99,7 @@ class DigitalOcean(Cloud):
             raise SteeringError(Obstacle.REFUSED, f"{_NAME} could not move the address (action {action})")
         return status == "completed"
 
-    def _request(self, path: str, answer: type[_T], body: object = None, if_missing: Exception | None = None) -> _T:
+    def _request[T](self, path: str, answer: type[T], body: object = None, if_missing: Exception | None = None) -> T:
         method = "GET" if body is None else "POST"
         try:
             with urllib3.PoolManager(retries=False, timeout=REQUEST_S) as pool:

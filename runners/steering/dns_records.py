@@ -10,7 +10,7 @@ from http import HTTPStatus
 from ipaddress import ip_address
 
 # Lexicon's public client would download the list of public suffixes, to guess the zone that is already known here.
-from lexicon._private.discovery import find_providers, load_provider_module
+from lexicon._private.discovery import find_missing_extras, find_providers, load_provider_module
 from lexicon.config import ConfigResolver
 from lexicon.exceptions import AuthenticationError
 from lexicon.interfaces import Provider
@@ -34,8 +34,9 @@ def provider_class(name: str) -> type[Provider]:
     """The class for the value of ``--provider``."""
     if name == "rfc2136":
         return Rfc2136
-    usable = [known for known, is_installed in find_providers().items() if is_installed and known not in _UNSUITABLE]
-    if name not in usable:
+    known = [one for one in find_providers() if one not in _UNSUITABLE]
+    if name not in known or find_missing_extras(name):
+        usable = [one for one in known if not find_missing_extras(one)]
         raise SteeringError(Obstacle.INVALID, f"--provider: expected rfc2136 or one of {', '.join(usable)}")
     found: type[Provider] = load_provider_module(name).Provider
     return found

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from kernel.errors import Grpc
 from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
@@ -26,7 +26,6 @@ from .http_pool import HttpPool
 
 logger = logging.getLogger("argosy.etcd")
 
-T = TypeVar("T")
 #: Seconds to connect to an endpoint, and seconds that it has to answer.
 CONNECT_S = 1.0
 ANSWER_S = 2.0
@@ -120,7 +119,7 @@ class EtcdClient(Etcd):
 
     # -- requests -----------------------------------------------------------------------------------
 
-    def _call(
+    def _call[T](
         self,
         path: str,
         body: dict[str, Any],

@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import astuple, replace
@@ -28,7 +27,6 @@ from .disk import RESERVE_BYTES
 # ruff: noqa: S608 - statements are made of constants and integers; all other values are parameters
 
 logger = logging.getLogger("argosy.events")
-T = TypeVar("T")
 
 #: Bytes of the database.
 BYTES_MAX = 128 * 1024 * 1024
@@ -70,7 +68,7 @@ class SqliteArchive(EventArchive):
         self._connection: sqlite3.Connection | None = None
         self._thread = ThreadPoolExecutor(1, "events")
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         self._thread.submit(report, work, done)
 
     def close(self) -> None:

@@ -118,7 +118,7 @@ def _rotated(since: float, began: float) -> tuple[str, ...]:
     return ()
 
 
-def _entries(*arguments: str) -> Generator[_Entry, None, None]:
+def _entries(*arguments: str) -> Generator[_Entry]:
     """The entries that journalctl prints; closing the generator kills it."""
     command = [*_COMMAND, *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) as reader:

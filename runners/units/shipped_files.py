@@ -18,7 +18,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from fleet.files import layout
 from fleet.files.archive import Kind
@@ -28,8 +27,6 @@ from fleet.unitfile.files import WRITABLE
 from ..shim.child import SetupError, find_user
 from .labels import folder_name
 from .writable_files import WritableFiles, key_of
-
-T = TypeVar("T")
 
 #: Other users cannot enter the data directory of a host, and programs cannot be executed in /run.
 _SHARED = Path("/var/lib/argosy-files")
@@ -98,7 +95,7 @@ class ShippedFiles:
         for home in homes:
             self._thread.submit(self._remove, home)
 
-    def _call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def _call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         def ended(future: Future[T]) -> None:
             if not future.cancelled():
                 error = future.exception()

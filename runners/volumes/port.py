@@ -20,7 +20,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 from uuid import uuid4
 
 from fleet.backups import volume_backups as backups
@@ -52,7 +52,6 @@ from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries, remove_all
 from .stamps import stamp_of
 
-T = TypeVar("T")
 #: Bytes of one piece of a stream.
 PIECE_BYTES = 4 * 1024 * 1024
 #: The most open streams on a machine, and the seconds after which an idle one is closed.
@@ -169,7 +168,7 @@ class MachineVolumes:
         self._locks: dict[str, threading.RLock] = {}  # by volume
         self._threads = ThreadPoolExecutor(2 * STREAMS_MAX, "volumes")
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Run ``work`` in a thread, then ``done(value, error)`` on the event loop."""
 
         def ended(future: asyncio.Future[T]) -> None:

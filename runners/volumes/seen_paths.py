@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -25,7 +25,6 @@ FILE = "paths.seen"
 PATHS_MAX = 10_000
 _FSTAB = Path("/etc/fstab")
 
-_T = TypeVar("_T")
 _Done = Callable[[bool | None, BaseException | None], None]
 
 
@@ -70,10 +69,10 @@ class SeenPaths:
         """See the port."""
         return path in self._stored
 
-    def _call(self, work: Callable[[], _T], done: Callable[[_T | None, BaseException | None], None]) -> None:
+    def _call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Use a thread for each path, because a network share may hang."""
 
-        def ended(result: _T | None, error: BaseException | None) -> None:
+        def ended(result: T | None, error: BaseException | None) -> None:
             with suppress(RuntimeError):  # the host is stopping
                 self._loop.call_soon_threadsafe(done, result, error)
 

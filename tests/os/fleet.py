@@ -19,7 +19,7 @@ from cli.session import ClientSession
 from transport.client import ClientTimeout
 
 from ..real.cluster import run_argosy
-from ..waiting import T, wait_until
+from ..waiting import wait_until
 from .machine import PATIENCE_S, SLOWDOWN, Machine, Rack
 from .systems import PICTURE
 
@@ -107,7 +107,7 @@ class Fleet:
 
         self.watch("all voters are ready", lambda: states() == [("ready", True)] * len(self.machines))
 
-    def watch(self, what: str, condition: Callable[[], T | None]) -> T:
+    def watch[T](self, what: str, condition: Callable[[], T | None]) -> T:
         """Wait with a long poll interval, which leaves the CPUs to the machines."""
         return wait_until(what, condition, 2 * PATIENCE_S, look_s=5.0)
 

@@ -7,7 +7,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from fleet.container.arguments import ContainerRun, run_arguments
 from fleet.unitfile.container import section
@@ -24,8 +24,6 @@ from runners.units.labels import kill_marked
 from ..real.engine import IMAGE
 from ..waiting import wait_until
 
-E = TypeVar("E", bound=Event)
-T = TypeVar("T")
 ENVIRONMENT = {"PATH": "/bin:/usr/bin", "ARGOSY_FENCE": "1"}
 
 
@@ -51,10 +49,10 @@ class Unit:
         elif isinstance(event, Failed):
             session.ended(126, event.error)
 
-    def seen(self, kind: type[E]) -> list[E]:
+    def seen[E: Event](self, kind: type[E]) -> list[E]:
         return [event for event in list(self.events) if isinstance(event, kind)]
 
-    def await_(self, kind: type[E], number: int = 1) -> E:
+    def await_[E: Event](self, kind: type[E], number: int = 1) -> E:
         """The n-th event of a kind."""
         self.backend.until(f"{kind.__name__} number {number}", lambda: len(self.seen(kind)) >= number)
         return self.seen(kind)[number - 1]
@@ -96,7 +94,7 @@ class Backend(ABC):
         return self.units[-1]
 
     @abstractmethod
-    def do(self, work: Callable[[], T]) -> T:
+    def do[T](self, work: Callable[[], T]) -> T:
         """Call something where the host process would."""
 
     @abstractmethod
@@ -146,7 +144,7 @@ class Real(Backend):
     def _processes(self, folder: Path) -> Processes:
         return Processes(self.loop, folder)
 
-    def do(self, work: Callable[[], T]) -> T:
+    def do[T](self, work: Callable[[], T]) -> T:
         async def call() -> T:
             return work()
 
@@ -211,7 +209,7 @@ class Simulated(Backend):
         self.processes = self.runner = SimProcesses(self.machine, workloads)
         self.set_lease(1000)
 
-    def do(self, work: Callable[[], T]) -> T:
+    def do[T](self, work: Callable[[], T]) -> T:
         return work()
 
     def until(self, what: str, condition: Callable[[], Any]) -> None:

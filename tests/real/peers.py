@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlencode
 
 from cli.provision import local_cluster
@@ -25,9 +25,6 @@ from ..conformance.servers import Stream, plain_variables
 from ..waiting import PATIENCE_S, wait_until
 from . import exits
 from .cluster import port_offset
-
-T = TypeVar("T")
-
 
 #: Seconds within which a healthy peer answers anything that need not wait.
 ANSWER_S = 8.0
@@ -313,7 +310,7 @@ def create(start: str, **more: Any) -> dict[str, Any]:
 class Background:
     """A blocking call in its own thread."""
 
-    def __init__(self, call: Callable[[], T]) -> None:
+    def __init__[T](self, call: Callable[[], T]) -> None:
         self.result: Any = None
         self.error: BaseException | None = None
         self._thread = threading.Thread(target=self._run, args=(call,), daemon=True)

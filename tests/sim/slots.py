@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import to_builtins
 
@@ -14,8 +14,6 @@ from kernel.sim import SimMachine
 from runners import boot
 from runners.slots import artefact, chunking, store
 from runners.slots.store import Slots
-
-T = TypeVar("T")
 
 
 class SimSlots(Slots):
@@ -31,7 +29,7 @@ class SimSlots(Slots):
         self.life = machine.life
         machine.world.note(f"{machine.name} runs version {self.version}")
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         value: T | None = None
         error: BaseException | None = None
         try:

@@ -15,7 +15,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from itertools import islice
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -54,7 +53,6 @@ from ..scheduling.inventory import orders
 
 logger = logging.getLogger("argosy.reach")
 
-T = TypeVar("T")
 #: Seconds between two polls of the tunnels and of the ingresses.
 _POLL_S = 5.0
 #: Seconds between two looks for silent members.
@@ -204,7 +202,7 @@ class ReachMonitor(LeaderActor):
     def _leads_in(self, term: int) -> bool:
         return self.active and self.term == term
 
-    async def _ask_each(self, questions: Mapping[str, Command], kind: type[T], seconds: float) -> dict[str, T]:
+    async def _ask_each[T](self, questions: Mapping[str, Command], kind: type[T], seconds: float) -> dict[str, T]:
         """Return the valid answers by machine, or none if the term has ended meanwhile."""
         term = self.term
         requests = [(self._control_of(machine), command) for machine, command in questions.items()]

@@ -37,7 +37,7 @@ from fleet.records import (
     VOLUME_OPERATIONS,
     VOLUMES,
     PlaceRecord,
-    R,
+    Record,
     StateRecord,
     VolumeOperation,
     key_of,
@@ -316,7 +316,7 @@ class Releases(IndexedActor):
             instances=self._verdicts.instances,
         )
 
-    def _records_by_machine(self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
+    def _records_by_machine[R: Record](self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
         """Decode a unit's state or placement records, and return them by the id of their machine."""
         return {machine: kind.load(item.value) for machine, item in self.items_of(prefix, unit).items()}
 

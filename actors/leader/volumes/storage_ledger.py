@@ -8,7 +8,7 @@ from typing import NamedTuple
 from brain import commands
 from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
-from fleet.records import ALIVE, MACHINES, MachineRecord, R, key_of, name_in
+from fleet.records import ALIVE, MACHINES, MachineRecord, Record, key_of, name_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.ledger import Ledger
 from fleet.storage.snapshots import SNAPSHOTS, Snapshots
@@ -37,7 +37,7 @@ def of_items(items: Callable[[bytes], Mapping[bytes, Item]]) -> StoredLedger:
     if (cluster := items(CLUSTER).get(CLUSTER)) is None:
         return StoredLedger(Ledger(), [])
 
-    def records(kind: type[R], prefix: bytes) -> dict[str, R]:
+    def records[R: Record](kind: type[R], prefix: bytes) -> dict[str, R]:
         return {name_in(prefix, key): kind.load(item.value) for key, item in items(prefix).items()}
 
     def unchanged(prefix: bytes) -> Compare:

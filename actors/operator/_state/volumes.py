@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from fleet.apps.project import scoped
 from fleet.records import STORAGE_ID, VOLUMES, VolumeCopy, VolumeOperation, key_of, name_in, names_in
@@ -17,8 +16,6 @@ from ...leader.scheduling import inventory
 from ...storage.access import cluster_of
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-
-T = TypeVar("T")
 
 
 def all_copies(fleet: FleetMirror) -> dict[tuple[str, str], VolumeCopy]:
@@ -92,7 +89,7 @@ def running_on(fleet: FleetMirror, volume: str) -> list[VolumeOperation]:
     ]
 
 
-async def with_volumes(call: Call, work: Callable[[Volumes], T]) -> T:
+async def with_volumes[T](call: Call, work: Callable[[Volumes], T]) -> T:
     """Run blocking work on this machine's volumes, outside the actor's thread."""
     volumes = call.host.ports.volumes
     if volumes is None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ..arguments import Arguments
 from ..verb import Verb
 
-Kind: TypeAlias = Literal["unit", "app", "machine", "volume"]
+type Kind = Literal["unit", "app", "machine", "volume"]
 
 
 class NamesArguments(Arguments, frozen=True):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import ClassVar, Protocol, TypeVar
+from typing import ClassVar, Protocol
 
 from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
@@ -14,13 +14,11 @@ from fleet.workloads import Process
 from ..context import UnitContext
 from ..drivers import Driver, driver_of
 
-T = TypeVar("T")
-
 
 class Waiter(Protocol):
     """Lets :meth:`Hook.prepare` wait for a resource, and ends the wait when the unit's start is over."""
 
-    async def retry(self, attempt: Callable[[], Awaitable[T]], problem: str) -> T:
+    async def retry[T](self, attempt: Callable[[], Awaitable[T]], problem: str) -> T:
         """Call ``attempt`` repeatedly until it raises no exception, and return its result.
 
         In the meantime, the unit's status shows ``problem`` and the last error. If the start is stopped or times out,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from fleet.causes import Cause
 from fleet.recovery import Notes
@@ -14,8 +13,6 @@ from kernel.errors import ExpectedError
 from kernel.turns import Turns
 
 from .hook import Hook
-
-T = TypeVar("T")
 
 #: The seconds between two attempts of a hook that is waiting for its resource.
 RETRY_S = 0.5
@@ -109,7 +106,7 @@ class _Waiter:
     #: Called after each attempt with its problem, or with an empty string. It raises if the start is over.
     end_attempt: Callable[[str], None]
 
-    async def retry(self, attempt: Callable[[], Awaitable[T]], problem: str) -> T:
+    async def retry[T](self, attempt: Callable[[], Awaitable[T]], problem: str) -> T:
         while True:
             try:
                 result = await attempt()

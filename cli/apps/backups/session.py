@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -15,7 +15,6 @@ from transport.errors import RemoteError
 
 from ...session import ClientSession, is_transient
 
-T = TypeVar("T")
 #: Seconds for which a command is repeated while the cluster does not answer.
 PATIENCE_S = 180.0
 #: Seconds between two attempts or polls.
@@ -44,7 +43,7 @@ def is_refusal(error: Exception) -> bool:
     return not is_transient(error)
 
 
-def answer(session: ClientSession, command: Command, kind: type[T], seconds: float | None = None) -> T:
+def answer[T](session: ClientSession, command: Command, kind: type[T], seconds: float | None = None) -> T:
     """Execute a command, and return its answer as the type ``kind``."""
     return msgspec.convert(session.call(command, seconds), kind, builtin_types=(bytes,))
 

@@ -14,7 +14,6 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import TypeVar
 
 import docker
 
@@ -22,8 +21,6 @@ from kernel.unix_http import UnixConnection
 
 from ..engine import SEARCH_PATH
 from .network import LabError, Network
-
-T = TypeVar("T")
 
 #: Seconds within which a program starts or ends, on a machine that is slow and busy.
 WAIT_S_MAX = 150.0
@@ -56,7 +53,7 @@ def child_of(process: subprocess.Popen[bytes]) -> int:
     return int(_await("its child", lambda: subprocess.run(listing, capture_output=True, check=False).stdout))
 
 
-def _await(what: str, condition: Callable[[], T]) -> T:
+def _await[T](what: str, condition: Callable[[], T]) -> T:
     deadline = time.monotonic() + WAIT_S_MAX
     while not (seen := condition()):
         if time.monotonic() > deadline:

@@ -53,7 +53,7 @@ def _normal(path: str) -> str:
 
 def _overlaps(path: str, tree: str) -> bool:
     """Whether a path is in a tree, or has it inside."""
-    return all(map(fnmatchcase, path.rstrip("/").split("/"), tree.split("/")))
+    return all(map(fnmatchcase, path.rstrip("/").split("/"), tree.split("/"), strict=False))
 
 
 def machine_paths(spec: ContainerSpec) -> Iterator[tuple[str, bool]]:

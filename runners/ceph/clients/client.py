@@ -9,7 +9,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from kernel.atomic_file import write_atomically
 from kernel.replicated import StorageError
@@ -21,7 +20,6 @@ from .mount_table import Mount, mount_at
 from .place import ClientRecord, Place
 from .programs import start_daemon
 
-T = TypeVar("T")
 #: Seconds for a client to connect, and to end after its unmount.
 CONNECT_S = 25.0
 END_S = 10.0
@@ -63,7 +61,7 @@ class Client(ABC):
             return "it was unmounted"
         return ""
 
-    def _connect_kernel(self, connect: Callable[[str, str], T]) -> T:
+    def _connect_kernel[T](self, connect: Callable[[str, str], T]) -> T:
         """Call ``connect(monitors, options)``, the local monitor first: the kernel takes 30 s to leave a dead one."""
         settings = self.helper.connection
         options = f"name={settings.user},secret={settings.key},fsid={settings.fsid},ms_mode=prefer-crc,noshare"

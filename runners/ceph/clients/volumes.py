@@ -9,7 +9,6 @@ import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from fleet.storage.releases import LACKS_AES256K
 from fleet.storage.server_keys import is_aes256k
@@ -39,7 +38,6 @@ from .programs import PROGRAM_S, SYSCALLS, Programs
 from .shared import FuseShared, KernelShared
 from .stop_order import order_mounts
 
-T = TypeVar("T")
 #: Sizes are rounded up to Ceph's objects.
 OBJECT_BYTES = 4 << 20
 #: The least size at which ext4 has a journal, and room beside it.
@@ -70,7 +68,7 @@ class CephVolumes(Replicated):
         """End the helper process; volumes stay mounted."""
         self._helper.close()
 
-    def call(self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         """Each call has its own thread, so that no fence waits behind a volume that hangs."""
 
         call_in_thread("replicated", work, done)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from typing import Self, TypeVar
+from typing import Self
 
 import msgspec
 
@@ -14,8 +14,6 @@ from kernel.replicated import Connection, Kind, StorageError
 
 from ..clients.fences import Fences
 from ..helper import Helper
-
-T = TypeVar("T")
 
 #: Seconds that the monitors and an OSD have to answer.
 MONITOR_S = 6.0
@@ -52,7 +50,7 @@ class Ceph:
         except StorageError as error:
             raise Failed(f"ceph {prefix}: {error}") from None
 
-    def read(self, kind: type[T], prefix: str, /, *, to: int | str | None = None, **arguments: object) -> T:
+    def read[T](self, kind: type[T], prefix: str, /, *, to: int | str | None = None, **arguments: object) -> T:
         """As :meth:`run`, with the output decoded."""
         try:
             return msgspec.convert(json.loads(self.run(prefix, to=to, stdin="", **arguments)), kind)

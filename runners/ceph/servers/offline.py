@@ -7,7 +7,6 @@ import shutil
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -16,8 +15,6 @@ from fleet.storage.staleness import Epoch, GroupCopy, staleness
 from kernel.errors import Failed
 
 from ...network.programs import run_program
-
-T = TypeVar("T")
 
 #: Seconds that one of Ceph's tools may take.  After a crash, the first one replays the journal of a whole disk.
 TOOL_S = 1800.0
@@ -88,7 +85,7 @@ def _groups_served(monitor: Path, osd: int) -> set[str]:
     return {group for group, acting in rows if str(osd) in acting.split(",")}
 
 
-def _decode(output: str, kind: type[T]) -> T:
+def _decode[T](output: str, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(output, type=kind)
     except msgspec.DecodeError as error:

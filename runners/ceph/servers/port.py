@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from fleet.network.port import NetworkError
 from fleet.storage.cluster import Member, StorageCluster
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from .machine import Servers
 
 logger = logging.getLogger("argosy.storage")
-
-T = TypeVar("T")
 
 
 class HostStorageServers(StorageServers):
@@ -79,7 +77,7 @@ class HostStorageServers(StorageServers):
         if self._servers is not None:
             self._servers.close()
 
-    def _call(self, lane: str, work: Callable[[Servers], T], done: Done[T]) -> None:
+    def _call[T](self, lane: str, work: Callable[[Servers], T], done: Done[T]) -> None:
         from .machine import Servers
 
         servers = self._servers = self._servers or Servers(self._folder)

@@ -14,7 +14,7 @@ from contextlib import closing
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -46,8 +46,6 @@ from ...waiting import wait_until
 from ..engine import IMAGE, EngineHere, missing
 
 before_merge = pytest.mark.slow("It adds little to the merge check.")
-T = TypeVar("T")
-E = TypeVar("E", bound=Event)
 #: The engine's client leaves a socket unclosed if the engine stops just before it connects.
 _LEAK = "ignore:Exception ignored in. <socket.socket:pytest.PytestUnraisableExceptionWarning"
 pytestmark = [
@@ -78,10 +76,10 @@ class Unit:
         self.events: list[Event] = []
         self.handle = host.on_loop(lambda: host.containers.open(name, fenced, self.events.append))
 
-    def seen(self, kind: type[E]) -> list[E]:
+    def seen[E: Event](self, kind: type[E]) -> list[E]:
         return [event for event in list(self.events) if isinstance(event, kind)]
 
-    def await_(self, kind: type[E], count: int = 1) -> E:
+    def await_[E: Event](self, kind: type[E], count: int = 1) -> E:
         def poll() -> list[E] | None:
             found = self.seen(kind)
             return found if len(found) >= count else None
@@ -133,7 +131,7 @@ class Host:
         )
         self.open = True
 
-    def on_loop(self, work: Callable[[], T]) -> T:
+    def on_loop[T](self, work: Callable[[], T]) -> T:
         async def call() -> T:
             return work()
 

@@ -184,7 +184,7 @@ def _take(call: Call, response: Any) -> None:
     if response.DESCRIPTOR.name == "TxnResponse":
         call.succeeded = response.succeeded
         parts = [part.ListFields()[0][1] for part in response.responses]
-    call.results = tuple(map(_result, call.branch(call.succeeded), parts))
+    call.results = tuple(map(_result, call.branch(call.succeeded), parts, strict=False))
 
 
 def _result(operation: Operation, response: Any) -> Result:

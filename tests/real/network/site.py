@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from runners.units.shipped_files import root_of
 
@@ -24,7 +23,6 @@ from ..namespaces import Apart, Network
 from . import images
 from .machine import CURRENT, INSTALLED, Machine, child_of
 
-SiteT = TypeVar("SiteT", bound="Site")
 #: The engine of sites that name none.
 ENGINE = os.environ.get("TEST_ENGINE", INSTALLED)
 ENGINES = (INSTALLED, CURRENT)
@@ -197,7 +195,7 @@ def running_site(folder: Path, voters: int = 1, agents: int = 1, engine: str | N
 
 
 @contextmanager
-def founded(site: SiteT, voters: int, agents: int = 0) -> Iterator[SiteT]:
+def founded[SiteT: Site](site: SiteT, voters: int, agents: int = 0) -> Iterator[SiteT]:
     """Start all machines, and hosts on the first ones. Everything is removed afterwards."""
     try:
         site.open()

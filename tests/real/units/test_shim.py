@@ -13,7 +13,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -44,7 +44,6 @@ from ..cluster import alive
 
 pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 thorough = pytest.mark.thorough("It waits in real time.")
-T = TypeVar("T", bound=Event)
 ROOT = Path(shim.__file__).parents[2]
 SLEEP = ["/bin/sleep", "1000"]
 #: A main process that logs SIGTERM and keeps running.
@@ -81,10 +80,10 @@ class Unit:
     def run(self, argv: list[str], main: bool = True, step: str = "start.0", path: str = "/bin", **setup: Any) -> None:
         self.say("run", step, Process(argv, {"PATH": path}, main, Setup(**setup)))
 
-    def seen(self, kind: type[T]) -> list[T]:
+    def seen[T: Event](self, kind: type[T]) -> list[T]:
         return [event for event in list(self.events) if isinstance(event, kind)]
 
-    def await_(self, kind: type[T], number: int = 1) -> T:
+    def await_[T: Event](self, kind: type[T], number: int = 1) -> T:
         """The n-th event of a kind."""
         wait_until(f"{kind} number {number} in {self.events}", lambda: len(self.seen(kind)) >= number)
         return self.seen(kind)[number - 1]

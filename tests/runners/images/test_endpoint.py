@@ -16,7 +16,7 @@ MANIFEST = manifest.make(
 )
 
 
-async def read(digest: str) -> AsyncGenerator[bytes, None]:
+async def read(digest: str) -> AsyncGenerator[bytes]:
     for data in (MANIFEST, LAYER, CONFIG, FOREIGN):
         if manifest.digest_of(data) == digest:
             yield data

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -78,9 +77,6 @@ WAIT_S_MAX = 10.0
 LOG_LINES = 10
 #: The most units of backups that fit into the transaction of a removal; a backup destroys its own parts when it stops.
 _BACKUP_UNITS_MAX = 100
-
-
-_Row = TypeVar("_Row", bound=AppRow)
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -303,7 +299,7 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
     return _of_clone(fleet, AppRow(name, record.current, state, units, healthy, detail))
 
 
-def _of_clone(fleet: FleetMirror, row: _Row) -> _Row:
+def _of_clone[Row: AppRow](fleet: FleetMirror, row: Row) -> Row:
     """The row with what the record of a clone adds, if the application is one."""
     if (clone := fleet.find(CloneRecord, CLONES, row.app)) is not None:
         row.clone_of, row.expires = clone.source, clone.expires

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Callable
-from typing import TypeVar
 
 from fleet.apps.records import APPS, AppRecord
 from fleet.backups import volume_backups as backups
@@ -40,7 +39,6 @@ from ...verbs.backup import (
 from ...verbs.volume import BackupArguments, InitializeArguments
 from ._used_addresses import Destination, look_up, note_repository
 
-T = TypeVar("T")
 #: Seconds for the first piece of a dump, before which restic reads the whole index.  Its machine notices a stall.
 _FIRST_PIECE_S = 3600.0
 
@@ -162,7 +160,7 @@ async def read_dump_here(call: Call, args: ReadDumpArguments) -> bytes:
     return await _with_backups(call, lambda port: port.read_dump(args.session, args.offset))
 
 
-async def _with_backups(call: Call, work: Callable[[Backups], T]) -> T:
+async def _with_backups[T](call: Call, work: Callable[[Backups], T]) -> T:
     """Run blocking work on this machine's backups outside the actor's thread."""
     port = call.host.ports.backups
     if port is None:

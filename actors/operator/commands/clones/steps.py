@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -22,7 +21,6 @@ from ...verbs.app_clone import Clone
 from ..volume.volume_operations import require_mounter
 from .records import confirm
 
-T = TypeVar("T")
 #: The attempts at work whose machine or quorum does not answer, and the seconds between two.
 _ATTEMPTS = 5
 _RETRY_S = 2.0
@@ -41,7 +39,7 @@ def workers_of(call: Call) -> Workers:
     return Workers(call.actor, call.host.router, call.host.machine)
 
 
-async def patiently(call: Call, work: Callable[[], Awaitable[T]]) -> T:
+async def patiently[T](call: Call, work: Callable[[], Awaitable[T]]) -> T:
     """Repeat work through an election, a slow read or a lost message, but not after a definite failure."""
     attempts = 0
     store_deadline = call.actor.now() + _STORE_PATIENCE_S

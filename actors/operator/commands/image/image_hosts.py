@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -19,7 +18,6 @@ from ....unit.messages import ReadSecrets
 from ...call import Call
 from ...verbs.image import ClaimArguments, CleanArguments, FindArguments, Stock, StockArguments
 
-T = TypeVar("T")
 #: Seconds that a machine has for a step of a push, and to remove images.
 STEP_S = 15.0
 CLEAN_S = 120.0
@@ -32,7 +30,7 @@ def _images(call: Call) -> Images:
     return images
 
 
-async def _work(call: Call, work: Callable[[Images], T]) -> T:
+async def _work[T](call: Call, work: Callable[[Images], T]) -> T:
     images = _images(call)
     return await in_thread(call.actor, images, lambda: work(images))
 

@@ -139,8 +139,10 @@ async def show(call: Call, args: MachineArguments) -> MachineDetails:
     drain = fleet.orders(machine).drain
     running = [unit for unit in units if fleet.placements_of(unit, machine)]
     cpus, memory = snapshot.reserved(machine)
+    row = asdict(_row(fleet, machine, record, UNSET, len(running), found[machine]))
+    row["cpus"] = record.cpus
     details = MachineDetails(
-        **asdict(_row(fleet, machine, record, UNSET, len(running), found[machine])) | {"cpus": record.cpus},
+        **row,
         architecture=record.architecture,
         systemd=record.systemd,
         supervisor=record.supervisor,

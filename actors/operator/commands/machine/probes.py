@@ -18,7 +18,18 @@ from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.network.check import Result, Step, Target
 from fleet.network.port import NetworkError
 from fleet.network.records import CONFIG, SUBNETS, SubnetRecord
-from fleet.records import ALIVE, MACHINES, PLACES, STATES, MachineRecord, PlaceRecord, R, StateRecord, key_of, name_in
+from fleet.records import (
+    ALIVE,
+    MACHINES,
+    PLACES,
+    STATES,
+    MachineRecord,
+    PlaceRecord,
+    Record,
+    StateRecord,
+    key_of,
+    name_in,
+)
 from fleet.storage.cluster import CLUSTER, Phase, StorageCluster
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.status import STATUS, StorageStatus
@@ -204,6 +215,6 @@ class _Probes:
             raise Failed("this machine is not registered")
         return record
 
-    async def _read(self, kind: type[R], key: bytes) -> R | None:
+    async def _read[R: Record](self, kind: type[R], key: bytes) -> R | None:
         item = await self._store.get(key)
         return kind.load(item.value) if item is not None else None

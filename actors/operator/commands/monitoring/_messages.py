@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import MISSING, fields
-from typing import TypeAlias, get_args
+from typing import get_args
 
 import msgspec
 
@@ -17,9 +17,9 @@ from ....lock_manager import LockStatus
 from ....replica.messages import Status, TransferLeadership
 from ...command import Command
 
-Message: TypeAlias = Command | LockStatus | Status | TransferLeadership
+type Message = Command | LockStatus | Status | TransferLeadership
 #: The types of those messages, by their names.
-TYPES: dict[str, type[Message]] = {kind.__name__: kind for kind in get_args(Message)}
+TYPES: dict[str, type[Message]] = {kind.__name__: kind for kind in get_args(Message.__value__)}
 #: What stands for the value of each field in a description.
 _PLACEHOLDERS = {"verb": "TEXT", "args": "OBJECT", "group": "NAME", "to": "MACHINE"}
 #: The messages that a unit's actor gets only through the store, from the ``argosy unit`` command of that name.

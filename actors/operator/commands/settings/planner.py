@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Iterable
 from datetime import UTC
-from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import asdict, replace
@@ -22,8 +21,6 @@ from ...command import Command
 from ...verbs.app_rehearsal import NEVER
 from ...verbs.settings import PendingSetting, Risk, SettingsPlan, SettingsStep
 
-_S = TypeVar("_S", bound=Struct)
-_Result = TypeVar("_Result")
 #: The settings that name a secret from which a credential is copied.  They are compared by the secret's value.
 _SUPPLIED = ("token_secret", "credentials_secret", "key_secret")
 #: The most characters of a page or a certificate that a plan shows.  It shows commands in full.
@@ -38,7 +35,7 @@ class Planner:
         self.plan = SettingsPlan([], [], [])
         self._subject = ""
 
-    async def section(self, subject: str, planning: Awaitable[_Result]) -> _Result | None:
+    async def section[Result](self, subject: str, planning: Awaitable[Result]) -> Result | None:
         """Plan one part of the file.  A refusal becomes a problem, so that the user learns of all at once."""
         self._subject = subject
         try:
@@ -105,12 +102,12 @@ def mentioned(section: Struct) -> dict[str, object]:
     return {name: value for name, value in asdict(section).items() if value is not None}
 
 
-def merged(current: _S, wanted: _S) -> _S:
+def merged[S: Struct](current: S, wanted: S) -> S:
     """Return the current settings with those that ``wanted`` mentions."""
     return replace(current, **mentioned(wanted))
 
 
-def differences(current: _S | None, wanted: _S, *names: str) -> dict[str, str]:
+def differences[S: Struct](current: S | None, wanted: S, *names: str) -> dict[str, str]:
     """Describe each mentioned value that differs, by its field.  Only ``names`` are compared, if any are given."""
     found = {}
     for field in fields_of(type(wanted)):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from msgspec.structs import asdict, replace
 
 from brain import locks, retention
@@ -54,7 +52,6 @@ from fleet.volumes import host_paths
 
 from ...verbs.app_rehearsal import NEVER
 
-_R = TypeVar("_R", bound=Record)
 #: The arguments before the command of a test that is given as one string.
 SHELL = ("/bin/sh", "-c")
 #: The records that hold settings: single keys, and prefixes.
@@ -106,7 +103,7 @@ class StoredSettings:
         is_chosen = not retention.is_default(store) and not retention.is_of_members(store)
         self._history = retention.limits_of(store) if is_chosen else None
 
-    def _find(self, kind: type[_R], key: bytes) -> _R | None:
+    def _find[R: Record](self, kind: type[R], key: bytes) -> R | None:
         value = self._values.get(key)
         return kind.load(value) if value is not None else None
 

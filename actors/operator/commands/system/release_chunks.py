@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from fleet.updates.release import ReleaseError
 from kernel.errors import BadRequest, Failed
@@ -15,8 +14,6 @@ from ....blobs.pieces import Piece, Position
 from ....update.chunks import ChunkStore, in_slots
 from ...call import Call
 from ...verbs.release import ManifestArguments, PieceNames, Pieces
-
-T = TypeVar("T")
 
 
 @contextmanager
@@ -38,7 +35,7 @@ def slots_of(call: Call) -> Slots:
     return slots
 
 
-async def with_slots(call: Call, work: Callable[[Slots], T]) -> T:
+async def with_slots[T](call: Call, work: Callable[[Slots], T]) -> T:
     """Run blocking work on this machine's slots."""
     slots = slots_of(call)
     with release_checked():

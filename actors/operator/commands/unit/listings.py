@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -38,8 +38,6 @@ STATUS_LINES = 10
 #: The most units of a cluster whose units are listed in one answer; a message between hosts holds fewer.
 LISTED_MAX = 200_000
 
-T = TypeVar("T")
-
 
 async def list_units(call: Call, _: Arguments) -> list[UnitRow]:
     """All units but templates."""
@@ -62,7 +60,7 @@ def _all_units(fleet: FleetMirror, limit: int | None = None) -> Iterable[str]:
     return (name_in(UNITS, key) for key in scan(fleet.items(UNITS)))
 
 
-async def _of_all_units(call: Call, rows_of_unit: Callable[[str, UnitRecord], list[T]]) -> list[T]:
+async def _of_all_units[T](call: Call, rows_of_unit: Callable[[str, UnitRecord], list[T]]) -> list[T]:
     """The rows of all units, by name.  A long listing takes many turns, and does not show a single moment."""
     fleet = call.fleet
     pace = Pace(call.actor)

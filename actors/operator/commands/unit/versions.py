@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import count
-from typing import TypeVar
 
 from kernel.errors import Failed
 
@@ -14,10 +13,8 @@ from ..._state.route_claims import CLAIM_TRIES, reserve
 from ..._state.units import read_stored
 from ...call import Call
 
-T = TypeVar("T")
 
-
-async def transact(call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:
+async def transact[T](call: Call, change: Callable[[StoredVersions], PlannedChange[T]]) -> T:
     """Change units, versions and rollouts together; ``change`` is called again if somebody else changed them."""
     for tries in count(1):
         found = change(await read_stored(call))

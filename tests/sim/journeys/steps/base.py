@@ -3,18 +3,14 @@
 from __future__ import annotations
 
 from random import Random
-from typing import ClassVar, Generic, Self, TypeVar
+from typing import ClassVar, Self
 
 from msgspec import Struct
 
 from ..user import CtrlC, Person, PowerCut
 
-#: The model and the person of a kind of journey.
-Model = TypeVar("Model")
-User = TypeVar("User", bound=Person)
 
-
-class Step(Struct, Generic[Model, User], frozen=True, kw_only=True, repr_omit_defaults=True):
+class Step[Model, User: Person](Struct, frozen=True, kw_only=True, repr_omit_defaults=True):
     """A step holds all its random choices, so its ``repr`` can be pasted into a test."""
 
     #: the commands that it covers
