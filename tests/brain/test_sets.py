@@ -227,7 +227,7 @@ def test_the_size_of_sets_is_what_they_take_in_memory() -> None:
     tracemalloc.start()
     store = snapshot.load("snap", file)[1]
     pack(store)
-    sys._clear_type_cache()  # it keeps the names of attributes that cbor2 looks up, a different number in each run
+    sys._clear_internal_caches()  # it keeps the names of attributes that cbor2 looks up, a different number in each run
     gc.collect()
     used = tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
