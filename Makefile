@@ -89,7 +89,8 @@ debian-demo:
 
 debian-quick:
 	@deploy/debian-packages haproxy etcd-server etcd-client docker.io busybox-static iproute2 iptables nftables conntrack \
-		wireguard-tools wireguard-go systemd curl openssl openssh-client mount procps gcc libc6-dev musl-tools tzdata $(if $(CI),,|| true)
+		wireguard-tools wireguard-go systemd curl openssl openssh-client mount procps gcc libc6-dev musl-tools tzdata \
+		python3-venv $(if $(CI),,|| true)
 	@command -v docker >/dev/null || deploy/debian-packages docker-cli $(if $(CI),,|| true)
 
 debian-test: debian-quick
@@ -246,7 +247,7 @@ soak: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 .venv/bin/python -m tests.sim.journeys --pool --seeds $(SEED_RANGE)
 
 bench: compiled debian-test
-	@deploy/debian-packages wrk nghttp2-client caddy dnsmasq-base dnsperf iperf3 openssl strace
+	@deploy/debian-packages wrk nghttp2-client caddy dnsmasq-base dnsperf iperf3 openssl strace python3-dev
 	cd $(COMPILED) && .venv/bin/python -m bench $(BENCH)
 
 # Write the newest versions that pyproject.toml allows into constraints.txt and deploy/debian/sources.lock.

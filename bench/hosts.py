@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import sys
 import urllib.request
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ from typing import Any
 from cli.provision import local_cluster
 from cli.session import ClientSession
 from tests.host_logs import HOST_LOGS
+from tests.previous import python_for
 
 from .ports import free_offset
 from .programs import ROOT, begin, flags
@@ -55,7 +55,16 @@ class ArgosyCluster:
             for config in self.folder.glob("m*/host.toml"):
                 config.write_text(f'engine = "{self._engine}"\n' + config.read_text())
         options = flags(machines=str(self.machines), dir=str(self.folder), port_offset=str(self.offset))
-        command = [sys.executable, "-m", "cli.main", "up", "--no-default", *options, *self._slots, *self._store]
+        command = [
+            python_for(self._source),
+            "-m",
+            "cli.main",
+            "up",
+            "--no-default",
+            *options,
+            *self._slots,
+            *self._store,
+        ]
         self._process = begin(command, self.folder / "bench-up.log", "SIGTERM", PYTHONPATH=str(self._source))
         until("the context of the cluster", (self.folder / "context.toml").exists)
         self.await_whole()

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+
+from tests.previous import python_for
 
 from .lab import Lab, median
 from .ports import free_ports
@@ -24,14 +25,14 @@ _HOST_GOAL = 0.7
 _COMPLETED = ("argosy ", "argosy app de", "argosy app deploy --re")
 
 
-def _program(name: str) -> list[str]:
-    """Return the command that runs an installed program from the tree in ``PYTHONPATH``."""
-    return [sys.executable, "-P", "-c", f"from argosy._commands import {name}; {name}()"]
+def _program(tree: Path, name: str) -> list[str]:
+    """Return the command that runs an installed program from a tree, which must be in ``PYTHONPATH``."""
+    return [python_for(tree), "-P", "-c", f"from argosy._commands import {name}; {name}()"]
 
 
 def _cpu_s(tree: Path, *words: str, **variables: str) -> float:
     before = children_cpu_s()
-    command = [*_program("argosy"), *words]
+    command = [*_program(tree, "argosy"), *words]
     subprocess.run(command, env=environment(PYTHONPATH=str(tree), **variables), stdout=subprocess.DEVNULL, check=True)
     return children_cpu_s() - before
 
@@ -69,12 +70,12 @@ def _listens(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def _launch_s(lab: Lab, tree: Path, command_of: Callable[[str, int], list[str]]) -> float:
+def _launch_s(lab: Lab, tree: Path, command_of: Callable[[Path, str, int], list[str]]) -> float:
     """Return the seconds until a server with a new data directory accepts connections of clients."""
     folder = Path(tempfile.mkdtemp(dir=lab.folder))
     port = free_ports(1)[0]
     began = time.monotonic()
-    server = begin(command_of(str(folder / "data"), port), folder / "log", PYTHONPATH=str(tree))
+    server = begin(command_of(tree, str(folder / "data"), port), folder / "log", PYTHONPATH=str(tree))
     try:
         until("the clients' port", lambda: _listens(port), look_s=0.01)
         return time.monotonic() - began
@@ -83,20 +84,20 @@ def _launch_s(lab: Lab, tree: Path, command_of: Callable[[str, int], list[str]])
         server.wait()
 
 
-def _etcd(folder: str, port: int) -> list[str]:
+def _etcd(tree: Path, folder: str, port: int) -> list[str]:
     clients = f"http://127.0.0.1:{port}"
     peers = f"http://127.0.0.1:{free_ports(1)[0]}"
     urls = flags(listen_client_urls=clients, advertise_client_urls=clients, listen_peer_urls=peers)
     cluster = flags(initial_advertise_peer_urls=peers, initial_cluster=f"default={peers}")
-    return [*_program("etcd"), "--data-dir", folder, *urls, *cluster]
+    return [*_program(tree, "etcd"), "--data-dir", folder, *urls, *cluster]
 
 
-def _host(folder: str, port: int) -> list[str]:
+def _host(tree: Path, folder: str, port: int) -> list[str]:
     addresses = flags(
         transport=f"127.0.0.1:{free_ports(1)[0]}", client=f"127.0.0.1:{port}", grpc=f"127.0.0.1:{free_ports(1)[0]}"
     )
     own = flags(name="one", data_dir=folder, engine=f"unix://{folder}/no-engine", supervisor="built-in")
-    return [*_program("argosy"), "start", "--bootstrap", "--no-private-network", *own, *addresses]
+    return [*_program(tree, "argosy"), "start", "--bootstrap", "--no-private-network", *own, *addresses]
 
 
 def servers(lab: Lab) -> list[Row]:

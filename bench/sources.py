@@ -5,11 +5,10 @@ from __future__ import annotations
 import compileall
 import shutil
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
-from tests.previous import install_previous, unpack_previous
+from tests.previous import earlier_python, install_previous, made_once, unpack_previous
 
 from .lab import Lab
 from .programs import ROOT
@@ -30,14 +29,14 @@ def uncompiled_sources(lab: Lab) -> tuple[Path, Path]:
 
 
 def compiled_release(commit: str) -> Path:
-    """Return the tree of a release, compiled by its own Makefile with today's tools. That takes minutes, once."""
-    tree = ROOT / ".cache" / "releases" / f"{commit}-compiled-{sys.implementation.cache_tag}"
-    if not tree.exists():
-        draft = unpack_previous(tree.with_suffix(".new"), commit)
-        tools = Path(sys.executable).parent
-        subprocess.run(["make", "-s", "wheel", f"BIN={tools}", "INSTALLED_TEST="], cwd=draft, check=True)
-        (wheel,) = draft.glob("dist/*.whl")
-        shutil.unpack_archive(wheel, draft, "zip")
-        compileall.compile_dir(draft, quiet=1)
-        draft.rename(tree)
-    return tree
+    """Return the tree of a release, compiled by its own Makefile for Debian's Python. That takes minutes, once."""
+
+    def make(tree: Path) -> None:
+        python = earlier_python("test")
+        unpack_previous(tree, commit)
+        subprocess.run(["make", "-s", "wheel", f"BIN={python.parent}", "INSTALLED_TEST="], cwd=tree, check=True)
+        (wheel,) = tree.glob("dist/*.whl")
+        shutil.unpack_archive(wheel, tree, "zip")
+        subprocess.run([python, "-m", "compileall", "-q", "-x", "^./(tests|bench)/", "."], cwd=tree, check=True)
+
+    return made_once(f"{commit}-compiled", make)

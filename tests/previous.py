@@ -1,11 +1,19 @@
-"""Argosy's earlier versions, from the repository's history, for tests that run them beside this one."""
+"""Argosy's earlier releases, from the repository's history, and the Python that runs them.
+
+They were written for Debian's Python and older libraries. To run one, put its source into ``PYTHONPATH``, and start
+``python_for`` that source. ``argosy_command`` of ``tests/real/cluster.py`` does so for commands and hosts.
+"""
 
 from __future__ import annotations
 
 import fcntl
+import functools
+import os
+import shutil
 import subprocess
 import sys
 import tomllib
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -41,6 +49,32 @@ FORMAT_0_1 = "77778e60e7ece050c7b283c5dd467f9dc5e295a8"
 UNTYPED = "abdd20a91024603fafe6fd4ca586f93ad9ea32d4"
 #: A build of version 0.3.0 whose store has neither sets nor the compact format.
 BEFORE_SETS = "286e3dcafefab5a7b1c22a6814e6dc49219c7940"
+#: The commit of each earlier release.
+RELEASES = {
+    "0.1.0": FORMAT_0_1,
+    "0.2.0": FORMAT_0_2,
+    "0.3.0": FORMAT_0_3,
+    "0.4.0": FORMAT_0_4,
+    "0.5.0": FORMAT_0_5,
+    "0.6.0": FORMAT_0_6,
+    "0.7.0": FORMAT_0_7,
+    "0.8.0": FORMAT_0_8,
+    "0.9.0": FORMAT_0_9,
+    "0.10.0": FORMAT_0_10,
+    "0.11.0": FORMAT_0_11,
+}
+
+DEBIAN_PYTHON = "/usr/bin/python3"
+#: This file marks the source of an earlier release.
+_MARK = ".earlier-release"
+#: The ``argosy`` of whichever release is in ``PYTHONPATH``. The first ones have another entry point.
+_COMMAND = """\
+try:
+    from argosy._commands import argosy as main
+except ModuleNotFoundError:
+    from cli.main import main
+main()
+"""
 
 
 def unpack_previous(folder: Path, commit: str = PREVIOUS, *paths: str) -> Path:
@@ -50,25 +84,59 @@ def unpack_previous(folder: Path, commit: str = PREVIOUS, *paths: str) -> Path:
         pytest.skip(f"the previous version needs the history (git fetch --unshallow): {done.stderr.decode().strip()}")
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=done.stdout, check=True)
+    (folder / _MARK).touch()
     HOST_LOGS.excuse(folder)
     return folder
 
 
 def install_previous(folder: Path, commit: str = PREVIOUS) -> Path:
     """Its source with byte code, which is made once: compiling would take each new host several seconds."""
-    kept = ROOT / ".cache" / "releases" / f"{commit}-{sys.implementation.cache_tag}"
-    kept.parent.mkdir(parents=True, exist_ok=True)
-    with kept.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not kept.exists():
-            new = unpack_previous(kept.with_suffix(".new"), commit)
-            subprocess.run(
-                [sys.executable, "-m", "compileall", "-q", "-x", "^./(tests|bench)/", "."], cwd=new, check=True
-            )
-            new.rename(kept)
+
+    def make(kept: Path) -> None:
+        command = [python_for(unpack_previous(kept, commit)), "-m", "compileall", "-q", "-x", "^./(tests|bench)/", "."]
+        subprocess.run(command, cwd=kept, check=True)
+
     folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["cp", "-aT", kept, folder], check=True)
+    subprocess.run(["cp", "-aT", made_once(commit, make), folder], check=True)
     HOST_LOGS.excuse(folder)
+    return folder
+
+
+def python_for(search_path: Path | str) -> str:
+    """Return the interpreter for a source tree, or for a value of ``PYTHONPATH``."""
+    folders = filter(None, str(search_path).split(os.pathsep))
+    return str(earlier_python()) if any(Path(folder, _MARK).exists() for folder in folders) else sys.executable
+
+
+@functools.cache
+def earlier_python(extra: str = "quick") -> Path:
+    """Return Debian's Python with the libraries of 0.11.0 and those of one of its extras. ``argosy`` is beside it."""
+
+    def make(folder: Path) -> None:
+        python = folder / "bin" / "python"
+        subprocess.run([DEBIAN_PYTHON, "-I", "-m", "venv", folder], check=True)
+        unpack_previous(folder, FORMAT_0_11, "pyproject.toml", "constraints.txt")
+        project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
+        extras = project["optional-dependencies"]
+        wanted = {*project["dependencies"], *extras["quick"], *extras[extra]} - {"argosy[quick]"}
+        options = "-q", "--no-input", "--disable-pip-version-check", "--constraint=constraints.txt"
+        subprocess.run([python, "-I", "-m", "pip", "install", *options, *sorted(wanted)], cwd=folder, check=True)
+        python.with_name("argosy").write_text(f"#!{python}\n{_COMMAND}")
+        python.with_name("argosy").chmod(0o755)
+
+    return made_once(f"environment-{extra}", make) / "bin" / "python"
+
+
+def made_once(name: str, make: Callable[[Path], None]) -> Path:
+    """Return a folder below ``.cache`` that ``make`` has filled, once for each version of Debian's Python."""
+    folder = (ROOT / ".cache").resolve() / "releases" / f"{name}-{Path(DEBIAN_PYTHON).resolve().name}"
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with Path(f"{folder}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (folder / ".finished").exists():
+            shutil.rmtree(folder, ignore_errors=True)
+            make(folder)
+            (folder / ".finished").touch()
     return folder
 
 

@@ -3,7 +3,6 @@
 import json
 import os
 import subprocess
-import sys
 from collections import Counter
 from contextlib import closing
 from ipaddress import IPv4Address, IPv4Network
@@ -26,6 +25,8 @@ from fleet.images.holders import HOLDERS
 from fleet.images.records import IMAGES, TAGS
 from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
 from fleet.records import ENDPOINTS, PLACES, SECRETS, STATES, name_in
+
+from .previous import python_for
 
 SIZE = Size(machines=3, containers=7, applications=2)
 #: The fields that depend on chance, the time or the order of events. Only their types are compared.
@@ -119,7 +120,7 @@ def test_a_machine_with_200_containers_has_different_even_addresses_in_the_range
 def test_the_programs_that_compare_two_versions_start_in_both_trees(tmp_path):
     for tree in uncompiled_sources(SimpleNamespace(folder=tmp_path)):
         for program in ("bench.held", "bench.cores"):
-            command = [sys.executable, "-m", program, "--help"]
+            command = [python_for(tree), "-m", program, "--help"]
             variables = os.environ | {"PYTHONPATH": str(tree)}
             done = subprocess.run(command, cwd=tree, env=variables, capture_output=True, text=True, check=False)
             assert done.returncode == 0, done.stderr

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import msgspec
+
+from tests.previous import python_for
 
 from ..hollow_apps import Size
 from ..lab import Lab
@@ -22,7 +23,7 @@ Run = dict[str, Figures]
 def run(lab: Lab, scenario: str, size: Size, charges: Charges, *options: str, source: Path = ROOT) -> Run:
     """Run a scenario, and report each step as it ends. After a failure, the result lacks the remaining steps."""
     words = [scenario, *map(str, size), "--charges", msgspec.json.encode(charges).decode(), *options]
-    command = [*bound(), sys.executable, "-m", "bench.cores", *words]
+    command = [*bound(), python_for(source), "-m", "bench.cores", *words]
     variables = environment(PYTHONPATH=str(source), PYTHONHASHSEED="0", TMPDIR=str(lab.folder))
     steps: Run = {}
     with subprocess.Popen(command, cwd=source, env=variables, stdout=subprocess.PIPE, text=True) as process:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from pathlib import Path
+
+from tests.previous import python_for
 
 from ..hollow_apps import Size
 from ..lab import FULL, Lab
@@ -25,7 +26,7 @@ _GOALS_S = {"doctor": 10.0, "alerts": 1.0}
 
 
 def _run(lab: Lab, size: Size, tree: Path = ROOT, *options: str) -> Run:
-    command = [*bound(), sys.executable, "-m", "bench.held", *map(str, size), *options]
+    command = [*bound(), python_for(tree), "-m", "bench.held", *map(str, size), *options]
     variables = environment(PYTHONHASHSEED="0", TMPDIR=str(lab.folder), PYTHONPATH=str(tree))
     output = subprocess.run(command, cwd=tree, env=variables, stdout=subprocess.PIPE, text=True, check=True).stdout
     return {step: figures for line in output.splitlines() for step, figures in json.loads(line).items()}

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pickle
 import random
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -21,7 +20,7 @@ from brain.snapshot import Meta
 from brain.store import Store, StoreError
 from brain.watch import HistoryIndex
 
-from ..previous import FORMAT_0_2, unpack_previous
+from ..previous import FORMAT_0_2, python_for, unpack_previous
 from .test_image import change
 
 
@@ -204,10 +203,11 @@ def test_a_member_that_is_rolled_back_applies_the_log_in_the_same_way(
         refused += isinstance(store.apply(0, log[-1])[0], StoreError) and log[-1][0] == commands.TXN
     cases = [(one, log[at:]) for at, one in enumerate(saved)]
     cases.append((b"".join(snapshot.pieces(meta, Image(store, with_history=False))), []))
+    source = unpack_previous(tmp_path, FORMAT_0_2)
     previous = subprocess.run(
-        [sys.executable, "-c", _ROLLED_BACK, str(bytes_max)],
+        [python_for(source), "-c", _ROLLED_BACK, str(bytes_max)],
         input=pickle.dumps(cases),
-        cwd=unpack_previous(tmp_path, FORMAT_0_2),
+        cwd=source,
         capture_output=True,
         check=True,
     )

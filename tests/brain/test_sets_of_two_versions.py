@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,7 @@ from brain import commands, keyspace, snapshot
 from brain.codec import decode_own, encode, shortened
 from fleet.records import PLACES, STATES, Desired, UnitRecord
 
-from ..previous import BEFORE_SETS, FORMAT_0_1, FORMAT_0_2, unpack_previous
+from ..previous import BEFORE_SETS, FORMAT_0_1, FORMAT_0_2, python_for, unpack_previous
 from .fleets import file_of, fleet, pack, settle
 
 RECORD = UnitRecord("[Unit]\nDescription=" + "größer " * 500, "hash", Desired.LAUNCHED).dump()
@@ -54,7 +53,7 @@ def test_data_goes_to_an_earlier_version_and_back(tmp_path: Path, monkeypatch: p
 
     def replay(file: bytes) -> subprocess.CompletedProcess[str]:
         (tmp_path / "in").write_bytes(file)
-        program = [sys.executable, str(Path(__file__).with_name("replayed.py")), "in", "entries", "out"]
+        program = [python_for(source), str(Path(__file__).with_name("replayed.py")), "in", "entries", "out"]
         environment = {**os.environ, "PYTHONPATH": str(source)}
         return subprocess.run(program, env=environment, cwd=tmp_path, capture_output=True, text=True, check=False)
 

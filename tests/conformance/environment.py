@@ -1,7 +1,7 @@
 """The environment of the third-party suites: their packages, and the ``etcd`` under test.
 
-The packages are in a virtual environment below ``.cache/conformance/``. It is created on first use, and kept while
-the list below stays the same.
+The packages are in a virtual environment of Debian's Python below ``.cache/conformance/``. It is created on first use,
+and kept while the list below stays the same.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+from ..previous import DEBIAN_PYTHON
 
 CACHE = Path(__file__).resolve().parents[2] / ".cache" / "conformance"
 #: Names the binary to test, instead of the ``etcd`` beside this interpreter.
@@ -80,7 +82,7 @@ _FOREIGN = ("ARGOSY_", "ETCD_", "ETCDCTL_", "PYTEST_", "TOOZ_")
 
 
 def _recipe(requirements: tuple[str, ...]) -> str:
-    listed = "\n".join((BUILDER, *requirements, NOSE_TOOLS, sys.version, sys.base_prefix))
+    listed = "\n".join((BUILDER, *requirements, NOSE_TOOLS, str(Path(DEBIAN_PYTHON).resolve())))
     return hashlib.sha256(listed.encode()).hexdigest()[:16]
 
 
@@ -106,7 +108,7 @@ def _run(*command: str | Path) -> None:
 
 
 def _make(folder: Path, python: Path, requirements: tuple[str, ...]) -> None:
-    _run(sys.executable, "-m", "venv", folder)
+    _run(DEBIAN_PYTHON, "-m", "venv", folder)
     pip = (python, "-m", "pip", "install", "-q", "--no-input", "--disable-pip-version-check")
     _run(*pip, BUILDER)
     _run(*pip, "--no-build-isolation", "--use-pep517", *requirements)

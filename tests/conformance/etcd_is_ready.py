@@ -1,12 +1,15 @@
 """A plugin for python-etcd's suite, which sleeps for two seconds where a slow machine needs more.
 
 Its tests stay as they are; its helper waits until the servers that it started, or left running, are healthy.
+It also restores the names of assertions that Python 3.12 removed.
 """
 
 from __future__ import annotations
 
 import json
 import time
+import unittest
+from contextlib import suppress
 from typing import Any
 from urllib.request import urlopen
 
@@ -17,11 +20,9 @@ READY_S_MAX = 120.0
 
 
 def _is_healthy(port: int) -> bool:
-    try:
-        with urlopen(f"http://127.0.0.1:{port}/health", timeout=5) as answer:
-            return bool(json.load(answer)["health"] == "true")
-    except OSError, ValueError:
-        return False
+    with suppress(OSError, ValueError), urlopen(f"http://127.0.0.1:{port}/health", timeout=5) as answer:
+        return bool(json.load(answer)["health"] == "true")
+    return False
 
 
 def _wait(helper: Any) -> None:
@@ -49,3 +50,6 @@ def _kill_one_and_wait(self: Any, slot: int) -> None:
 
 
 EtcdProcessHelper.run, EtcdProcessHelper.kill_one = _run_until_ready, _kill_one_and_wait
+for _old, _new in {"assertEquals": "assertEqual", "assertNotEquals": "assertNotEqual"}.items():
+    if not hasattr(unittest.TestCase, _old):
+        setattr(unittest.TestCase, _old, getattr(unittest.TestCase, _new))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
@@ -10,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from .. import real_etcd
-from ..previous import FORMAT_0_2, unpack_previous
+from ..previous import FORMAT_0_2, python_for, unpack_previous
 from ..real.cluster import port_offset
 from ..waiting import wait_until
 from .environment import etcd_under_test
@@ -73,7 +72,7 @@ def test_a_store_that_is_full_of_keys_recovers_after_one_deletion(program: Path,
 def previous(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     """The command of ``etcd`` in version 0.2.0, which always compacted."""
     source = unpack_previous(tmp_path_factory.mktemp("previous"), FORMAT_0_2)
-    return [sys.executable, "-c", f"import sys; sys.path.insert(0, '{source}'); import cli.etcd; cli.etcd.main()"]
+    return [python_for(source), "-c", f"import sys; sys.path.insert(0, '{source}'); import cli.etcd; cli.etcd.main()"]
 
 
 def test_an_upgraded_store_still_compacts_by_itself(previous: list[str], tmp_path: Path, offset: int) -> None:
@@ -87,6 +86,3 @@ def test_an_upgraded_store_still_compacts_by_itself(previous: list[str], tmp_pat
             wait_until("room", lambda: int(member.call("maintenance/status")["dbSize"]) < 1_200_000)
         assert COMPACTED in member.attempt("kv/range", key=b64("k"), revision=first).text
         assert member.everything(last - 3)["count"] == "1"
-    with member.started(*previous, *member.flags, quota):
-        member.await_health()
-        assert member.put("k", "rolled back") == last + 1

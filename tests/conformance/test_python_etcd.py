@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import shutil
-import sys
 from pathlib import Path
-
-import pytest
 
 from . import environment, suite
 from .python_etcd import PLUGIN, SUITE, TESTS, ports_are_free
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the suite calls assertEquals, which Python 3.12 removed")
 def test_python_etcd_cannot_tell_us_from_etcd(tmp_path: Path) -> None:
     """All seventeen, unchanged; only its helper waits until the servers are ready."""
     ports_are_free()

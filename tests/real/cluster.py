@@ -12,9 +12,8 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
@@ -29,6 +28,7 @@ from transport.local import SOCKET_NAME, LocalConnection
 
 from ..answers import Answer
 from ..host_logs import HOST_LOGS
+from ..previous import python_for
 from ..waiting import ALARMS, PATIENCE_S, HostExited, Timeout, new_exits, wait_until
 from .booted import is_booted
 from .exits import SupervisedHosts
@@ -72,9 +72,9 @@ def port_offset(machines: int = 3) -> Iterator[int]:
 STAYS = "OnPartition=keep\nLostAfter=1h"
 
 
-def argosy_command() -> str:
-    """The installed program: the one beside this interpreter, else the one on the path."""
-    beside = Path(sys.executable).with_name("argosy")
+def argosy_command(variables: Mapping[str, str] = os.environ) -> str:
+    """The program for the release in ``PYTHONPATH``: the one beside its interpreter, else the one on the path."""
+    beside = Path(python_for(variables.get("PYTHONPATH", ""))).with_name("argosy")
     found = str(beside) if beside.exists() else shutil.which("argosy")
     assert found, "argosy is not installed: pip install -e ."
     return found
@@ -92,9 +92,10 @@ def run_argosy(
     """Run the command line and wait for it; ``before`` is the command prefix of a wrapper."""
     if "--mount" not in before:  # without a /run of its own, it would find this machine's engine
         more.setdefault("DOCKER_HOST", f"unix://{home}/no-engine")
+    variables = environment(home, **more)
     return subprocess.run(
-        [*before, argosy_command(), *args],
-        env=environment(home, **more),
+        [*before, argosy_command(variables), *args],
+        env=variables,
         cwd=home,
         text=True,
         stdin=subprocess.DEVNULL,

@@ -1,4 +1,4 @@
-"""A program that prints what unit files mean to the version of Argosy on its path; it uses the names of 0.2.0.
+"""A program that prints what unit files mean to the version of Argosy on its path: this one, or 0.2.0.
 
 ``meanings.py keys`` lists the keys.  Otherwise it reads a JSON list of (unit, text), and prints a result for each.
 """
@@ -9,9 +9,12 @@ import json
 import sys
 from dataclasses import fields, is_dataclass
 from importlib import import_module
+from importlib.util import find_spec
 from typing import Any
 
-unitfile, syntax = import_module("fleet.unitfile"), import_module("fleet.syntax")
+_EARLIER = "fleet.unitfile", "fleet.syntax", "fleet.container_arguments"
+_PRESENT = "fleet.unitfile.parser", "fleet.unitfile.syntax", "fleet.container.arguments"
+unitfile, syntax, engine_arguments = map(import_module, _EARLIER if find_spec("fleet.syntax") else _PRESENT)
 
 
 def plain(value: Any) -> Any:
@@ -43,13 +46,13 @@ def meaning(unit: str, text: str) -> Any:
         except ValueError as error:
             arguments.append(str(error))
     if spec.container is not None:
-        create = import_module("fleet.container_arguments").create_arguments
+        create = engine_arguments.create_arguments
         arguments.append(plain(create(spec.container, unit, {"A": "1 2", "B": "x\\ty"}, {}, {})))
     return [plain(spec), arguments]
 
 
 def keys() -> list[tuple[str, str, str]]:
-    """(suffix, section, key) of the keys that have an effect."""
+    """(suffix, section, key) of the keys that have an effect in 0.2.0."""
     service = {**import_module("fleet.keys").KEYS, "Container": import_module("fleet.container_keys").KEYS}
     service["Service"] = [*service["Service"], "MemoryLow", "ReadWritePaths"]  # two of those that are passed to systemd
     tables = {".service": service, ".timer": import_module("fleet.timer").KEYS}

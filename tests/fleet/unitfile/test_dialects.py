@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +14,7 @@ from fleet.unitfile import environment, parser, readings, syntax
 from fleet.unitfile.dialect import Dialect, marked, unmarked
 from fleet.unitfile.syntax import UnitFileError
 
-from ...previous import BEFORE_DIALECTS, unpack_previous
+from ...previous import BEFORE_DIALECTS, python_for, unpack_previous
 from .generated import Generator
 from .meanings import meaning
 
@@ -145,7 +144,7 @@ def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def ask(source: Path, *arguments: str | Path, given: object = None) -> Any:
     """What a Python program prints as JSON, with that version on its path."""
     done = subprocess.run(
-        [sys.executable, "-P", *arguments],
+        [python_for(source), "-P", *arguments],
         input=json.dumps(given),
         env={**os.environ, "PYTHONPATH": str(source)},
         capture_output=True,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 
 import pytest
 
@@ -15,7 +14,7 @@ from fleet.backups.timers import as_calendar, interval_of
 from fleet.troubles._backup_schedules import short_reach, suggestion
 from kernel.backups import Snapshot
 from runners.backup.upkeep import PRUNE_INTERVAL_S
-from tests.previous import unpack_previous
+from tests.previous import python_for, unpack_previous, version_of
 
 HOUR = 3600
 DAY = 86400
@@ -43,9 +42,10 @@ def test_the_previous_version_reads_the_same_rules(tmp_path):
         "rules = BackupTask.of_unit(sys.argv[1]).rules\n"
         "print(VERSION, rules == Policy.parse(sys.argv[2]), rules.in_words())"
     )
-    command = [sys.executable, "-c", script, unit, str(NEW)]
-    output = subprocess.run(command, cwd=unpack_previous(tmp_path), capture_output=True, text=True, check=True).stdout
-    assert output == "0.10.0 True the last 30, 30 daily backups\n"
+    source = unpack_previous(tmp_path)
+    command = [python_for(source), "-c", script, unit, str(NEW)]
+    output = subprocess.run(command, cwd=source, capture_output=True, text=True, check=True).stdout
+    assert output == f"{version_of(source)} True the last 30, 30 daily backups\n"
 
 
 @pytest.mark.parametrize("policy", [NEW, Policy(), Policy(1)], ids=str)

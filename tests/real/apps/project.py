@@ -36,9 +36,12 @@ class Project:
             "DOCKER_HOST": "unix:///run/docker.sock",  # of the client
             "DOCKER_CONFIG": str(self.site.folder / "docker"),
         }
+        variables = environment(self.site.folder, **own | self.variables | variables)
         return subprocess.Popen(
-            self.site.client.command(argosy_command(), f"--timeout={RELEASE_S}", "app", verb, self.name, *options),
-            env=environment(self.site.folder, **own | self.variables | variables),
+            self.site.client.command(
+                argosy_command(variables), f"--timeout={RELEASE_S}", "app", verb, self.name, *options
+            ),
+            env=variables,
             text=True,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

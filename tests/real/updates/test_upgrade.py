@@ -1,7 +1,7 @@
 """A cluster of the previous version is upgraded machine by machine, with its units running.
 
 Only two successive versions are promised to work together, so hosts of older releases never run beside this version.
-Their clusters are stopped as a whole, and this version must read their data.
+Their clusters are stopped as a whole: see ``test_older_data.py``.
 """
 
 from __future__ import annotations
@@ -16,21 +16,7 @@ import pytest
 from cli.session import ClientSession
 from fleet.version import VERSION
 
-from ...previous import (
-    FORMAT_0_1,
-    FORMAT_0_2,
-    FORMAT_0_3,
-    FORMAT_0_4,
-    FORMAT_0_5,
-    FORMAT_0_6,
-    FORMAT_0_7,
-    FORMAT_0_8,
-    FORMAT_0_9,
-    PREVIOUS,
-    UNTYPED,
-    install_previous,
-    version_of,
-)
+from ...previous import PREVIOUS, install_previous, version_of
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, signal_process
 
@@ -290,41 +276,3 @@ def test_the_commands_of_each_version_show_a_cluster_of_the_other(mixed: MixedCl
     for machine in ("m1", "m2", AGENT):
         mixed.upgrade(machine)
     assert_listings(mixed.by_previous)
-
-
-@pytest.mark.parametrize("mixed", [FORMAT_0_2], ids=["0.2.0"], indirect=True)
-def test_the_data_and_the_client_of_0_2_0_work_with_this_version(mixed: MixedCluster) -> None:
-    """Its client is the oldest that can read today's context files."""
-    check = fill(mixed)
-    start_talker(mixed)
-    assert_listings(mixed.ok)
-    assert "the cluster has Argosy 0.2.0" in mixed.argosy("doctor").stdout
-    mixed.upgrade_at_once()
-    assert_listings(mixed.by_previous)
-    check()
-    assert_has_keys(mixed)
-
-
-@pytest.mark.parametrize(
-    "mixed",
-    [FORMAT_0_9, FORMAT_0_8, FORMAT_0_7, FORMAT_0_6, FORMAT_0_5, FORMAT_0_4, FORMAT_0_3, UNTYPED, FORMAT_0_1],
-    ids=["0.9.0", "0.8.0", "0.7.0", "0.6.0", "0.5.0", "0.4.0", "0.3.0", "untyped", "0.1.0"],
-    indirect=True,
-)
-def test_the_data_of_an_older_release_is_read(mixed: MixedCluster) -> None:
-    """Orders and a rollout survive as well; the units keep their processes."""
-    check = fill(mixed)
-    web = mixed.write_unit("web@.service", "[Service]\nExecStart=/bin/sleep 100000\n")
-    mixed.by_previous("unit", "submit", str(web))
-    mixed.by_previous("unit", "start", "web@{1..2}")
-    newer = mixed.write_unit("web@.service", "[Service]\nExecStart=/bin/sleep 200000\n")
-    mixed.by_previous("unit", "update", str(newer))
-    mixed.by_previous("machine", "drain", "--no-block", "--reason", "a new disk", "m3")
-    mixed.by_previous("machine", "undrain", "m3")
-    mixed.by_previous("machine", "metadata", "m2", "zone=b")
-    mixed.upgrade_at_once()
-    about = {row["name"]: row for row in mixed.ask("machine.list")}
-    assert about["m2"]["metadata"]["zone"] == "b"
-    wait_until("the rollout to end", lambda: mixed.ask("unit.rollout", unit="web@")["phase"] == "done")
-    check()
-    assert_has_keys(mixed)

@@ -6,7 +6,6 @@ import mmap
 import os
 import shutil
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -19,7 +18,7 @@ from fleet.backups.notes import Fact
 from runners.backup import _borrowing, _loans, _mounts, capture, repository
 from runners.backup.mirror import Mirror, Pass
 from runners.backup.tree import Entry, walk
-from tests.previous import FORMAT_0_10, unpack_previous
+from tests.previous import python_for, unpack_previous
 
 from .machine import MIB, Machine, each_restic, machine, saved
 from .writers import needs_root, number
@@ -394,11 +393,11 @@ restic.restore(repository, latest.id, sys.argv[2], lambda: True, layout.of_snaps
 """
 
 
-def test_version_0_10_restores_such_a_backup_as_safe(site: Site, tmp_path: Path) -> None:
+def test_the_previous_release_restores_such_a_backup_as_safe(site: Site, tmp_path: Path) -> None:
     site.fill().back_up()
     site.changes = [overwrite]
     assert site.machine.back_up(keep=0) == 0
-    previous = unpack_previous(tmp_path / "previous", FORMAT_0_10, "fleet", "runners", "kernel", "brain", "transport")
-    command = [sys.executable, "-c", RESTORE, site.machine.repository.address, tmp_path / "restored"]
+    previous = unpack_previous(tmp_path / "previous")
+    command = [python_for(previous), "-c", RESTORE, site.machine.repository.address, tmp_path / "restored"]
     subprocess.run(command, cwd=previous, check=True)
     assert contents(tmp_path / "restored") == contents(site.volume)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -14,17 +13,7 @@ from fleet.deploy.census import Target
 from fleet.unitfile._update_policy import policy
 from kernel.sim import Faults, World
 
-from ...previous import (
-    FORMAT_0_3,
-    FORMAT_0_4,
-    FORMAT_0_5,
-    FORMAT_0_6,
-    FORMAT_0_7,
-    FORMAT_0_8,
-    FORMAT_0_9,
-    PREVIOUS,
-    unpack_previous,
-)
+from ...previous import python_for, unpack_previous
 from .test_handovers import EDITS, writers_in
 from .writers import Service
 
@@ -52,19 +41,15 @@ print(record.phase, *record.failed, *set(versions.values()))
 """
 
 
-@pytest.fixture(
-    scope="module",
-    params=[PREVIOUS, FORMAT_0_9, FORMAT_0_8, FORMAT_0_7, FORMAT_0_6, FORMAT_0_5, FORMAT_0_4, FORMAT_0_3],
-    ids=["previous", "0.9.0", "0.8.0", "0.7.0", "0.6.0", "0.5.0", "0.4.0", "0.3.0"],
-)
-def previous(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Path:
-    return unpack_previous(tmp_path_factory.mktemp("previous"), request.param)
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return unpack_previous(tmp_path_factory.mktemp("previous"))
 
 
 def run_in(source: Path, program: str, given: object) -> str:
     head = "import json, os, sys, fleet\nassert fleet.__file__.startswith(os.getcwd())\ngiven = json.load(sys.stdin)"
     return subprocess.check_output(
-        [sys.executable, "-c", head + program], cwd=source, input=json.dumps(given), text=True
+        [python_for(source), "-c", head + program], cwd=source, input=json.dumps(given), text=True
     )
 
 
