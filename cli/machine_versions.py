@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 from actors.operator.first_versions import why_off
-from fleet.version import Feature, is_older
+from fleet.version import Feature
 
 from .session import FAILED, ClientSession, die
 
 
 def machine_versions(session: ClientSession) -> dict[str, str]:
-    """By name of machine.  Hosts before 0.4.0 do not say, so all machines then count as the first version."""
+    """By name of machine."""
     return {machine.name: machine.argosy for machine in session.machines()}
-
-
-def machines_lacking(session: ClientSession, version: str) -> list[str]:
-    """The names of the machines that are older than a version."""
-    return [name for name, own in machine_versions(session).items() if is_older(own, version)]
 
 
 def require(session: ClientSession, feature: Feature) -> None:

@@ -9,14 +9,12 @@ from contextlib import contextmanager
 import click
 import msgspec
 
-from actors.operator.first_versions import why_off
 from actors.operator.verb import Query
 from actors.operator.verbs import retirement as verbs
 from actors.operator.verbs.retirement import Lookup, Progress, RetireArguments
 from fleet.retirement.records import Blocker, Phase, Plan
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
-from fleet.version import RETIRES_MACHINES
 from kernel.host_port import host_of, is_loopback
 
 from .apps import sites
@@ -112,8 +110,6 @@ def follow(session: ClientSession, progress: Progress) -> Progress:
 
 def remove_drained(session: ClientSession, machine: str) -> None:
     """Retire a running machine for ``machine remove``, which moves no data. Exit unless it is seen to be removed."""
-    if reason := why_off([RETIRES_MACHINES], session.machines()):
-        die(f"the machine is alive, and {reason}", USAGE)
     arguments = RetireArguments(machine)
     plan = fetch_plan(session, arguments)
     if plan.blockers or plan.moves or plan.storage_members:

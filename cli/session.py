@@ -160,9 +160,6 @@ class ClientSession:
     endpoints: list[str] = field(default_factory=list)
     #: whether a command is repeated until its timeout while hosts answer that no quorum has confirmed their read
     waits_for_quorum: bool = False
-    #: Whether the machines' versions are asked for only once.
-    remembers_machines: bool = False
-    _machines: list[MachineVersion] | None = None
     _window: int = 1
 
     def __post_init__(self) -> None:
@@ -256,9 +253,7 @@ class ClientSession:
         """Return the version of each machine.  An error ends the program, unless ``raises`` is set."""
         from actors.operator.first_versions import MACHINE_VERSIONS
 
-        if self._machines is None or not self.remembers_machines:
-            self._machines = self.try_fetch(MACHINE_VERSIONS) if raises else self.fetch(MACHINE_VERSIONS)
-        return self._machines
+        return self.try_fetch(MACHINE_VERSIONS) if raises else self.fetch(MACHINE_VERSIONS)
 
     def call(self, command: Command, timeout: float | None = None) -> Any:
         """Execute a command that a verb of ``actors.operator.verbs`` made; on an error, print it and exit."""

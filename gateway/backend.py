@@ -10,12 +10,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from actors.replica.distance import stored_machines
 from actors.replica.messages import ReplicaStatus
 from actors.replica.state import Replica
 from brain import locks
 from brain.store import Store
-from fleet.version import HEEDS_LOCKSMITH, lacking
 from kernel.actor import Actor
 from kernel.address import Address
 
@@ -128,10 +126,8 @@ class Backend:
         return self.replica().log_time_ms()
 
     def decides_lock(self, key: bytes) -> bool:
-        """Whether changing a key changes the reboot lock, and the version of every voter supports that."""
-        if not self._has_fleet or not locks.group_of(key):
-            return False
-        return not lacking(HEEDS_LOCKSMITH, stored_machines(self.store()))
+        """Whether changing a key changes the reboot lock."""
+        return self._has_fleet and bool(locks.group_of(key))
 
     # -- threads ---------------------------------------------------------------------------
 

@@ -58,8 +58,7 @@ class RelayOpen:
 
     ``headers``: pairs of bytes, names in lower case; ``is_open``: more of the body follows.
 
-    If a unit calls from its container, ``method`` begins with its name and a space. No client can send such a method,
-    and a voter before 0.10.0 refuses it. A header would pass through an older agent, and be ignored by an older voter.
+    If a unit calls from its container, ``method`` begins with its name and a space. No client can send such a method.
     """
 
     method: str
@@ -238,7 +237,7 @@ class Relay(Actor):
         head_bytes = sum(len(name) + len(value) for name, value in pairs)
         if len(pairs) > HEADERS_MAX or head_bytes > HEAD_BYTES_MAX:
             raise RelayError(f"head_bytes_max: {HEAD_BYTES_MAX} bytes in {HEADERS_MAX} headers")
-        # an agent of version 0.1.0 forwards the Host header, which names the agent and not this host
+        # a Host header would name the agent, and not this host
         headers = {name: value for name, value in pairs if name != b"host"}
         unit, _, method = message.method.rpartition(" ")
         placed = PlacedUnit(agent, unit) if unit else None

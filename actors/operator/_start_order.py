@@ -11,7 +11,6 @@ from fleet.apps import _start_first as rules
 from fleet.apps.records import APPS, AppRecord
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import STARTS_FIRST
 
 from ..pace import Pace
 from .call import Call
@@ -107,8 +106,6 @@ def _fixed_obstacle(
         return why
     if any(state.has_unnamed_volumes for unit in replacement.units for state in fleet.states_of(unit).values()):
         return "its image has a volume without a name"
-    if older := fleet.lacking(STARTS_FIRST):
-        return f"{older[0]} does not have Argosy {STARTS_FIRST} yet"
     return ""
 
 

@@ -467,10 +467,6 @@ class FleetMirror:
         """The names of the machines that keep a feature off."""
         return lacking(feature, self._older_than(feature))
 
-    def older_machines(self, than: str) -> list[str]:
-        """The names of the machines that have an earlier version, including agents and those that are off."""
-        return sorted(machine.name for machine in self._older_than(than))
-
     def outdated_machines(self) -> list[MachineRecord]:
         """The machines that have an earlier version than this host."""
         return list(self._older_than(VERSION))

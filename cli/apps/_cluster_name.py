@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import click
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import cluster as cluster_verbs
 from fleet.cluster._name import ANY_CLUSTER
-from transport.client import ClientTimeout, UnreachableError
-from transport.errors import RemoteError
 
 from ..output import show
 from ..session import USAGE, ClientSession, die
@@ -16,13 +13,7 @@ from ..session import USAGE, ClientSession, die
 
 def read_name(session: ClientSession) -> str:
     """Return the cluster's name, which is empty if it has none."""
-    query = cluster_verbs.NAME.query()
-    try:
-        return session.try_fetch(query).name
-    except (RemoteError, ClientTimeout, UnreachableError) as error:
-        if is_unknown_verb(error):
-            return ""
-    return session.fetch(query).name  # This reports the error like that of any other command.
+    return session.fetch(cluster_verbs.NAME.query()).name
 
 
 def confirm(session: ClientSession, of_project: str, of_option: str | None, as_json: bool) -> None:

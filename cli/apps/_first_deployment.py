@@ -17,7 +17,7 @@ from fleet.apps.project import Note, Project
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
 from ..units.origins import earlier_places
-from ._own_project import agrees, can_ask, look_up, relatives_in
+from ._own_project import agrees, can_ask, look_up
 from .data import checkout_of
 from .folder import Units
 
@@ -32,13 +32,11 @@ def check(session: ClientSession, project: Project, units: Units, is_named: bool
     """
     name = project.name
     found = look_up(session, name)
-    if found is None:
-        return []
     if found.exists and not found.lacks_release:
         return _about_other_stated_name(session, project)
     places = earlier_places(Path(project.directory))
     found = look_up(session, name, checkout_of(project), with_data=True, earlier_places=places)
-    others = [other for other in relatives_in(found) if other.name != name] if found is not None else []
+    others = [other for other in found.relatives if other.name != name]
     others = list(_with_forgotten_volumes(others, units))
     if not others:
         return []
@@ -59,7 +57,7 @@ def _about_other_stated_name(session: ClientSession, project: Project) -> list[N
     name = project.name
     stated = project.stated_name
     found = look_up(session, name, checkout_of(project)) if stated not in ("", name) else None
-    before = next((one.stated_name for one in relatives_in(found) if one.name == name), None) if found else None
+    before = next((one.stated_name for one in found.relatives if one.name == name), None) if found else None
     if before in (None, stated):
         return []
     fact = (

@@ -10,12 +10,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs._app_project import FIND, Found, Relative
 from fleet.apps.records import Checkout
 from fleet.cluster._name import ANY_CLUSTER
-from transport.client import ClientTimeout, UnreachableError
-from transport.errors import RemoteError
 
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
@@ -32,11 +29,11 @@ _UNIT_FILES = ("*.service", "*.timer", "*.container", "*.pod")
 
 @dataclass(frozen=True, slots=True)
 class OwnProject:
-    """The project in the current directory. ``found`` is None if the cluster is too old to know its applications."""
+    """The project in the current directory."""
 
     session: ClientSession
     heading: Heading
-    found: Found | None
+    found: Found
     #: Whether the command is about a preview.
     for_preview: bool = False
 
@@ -44,7 +41,7 @@ class OwnProject:
     def application(self) -> str:
         """The application that a command without a name reads."""
         name = self.heading.name
-        if self.found is None or not self.found.deployed or (self.found.exists and name not in self.found.deployed):
+        if not self.found.deployed or (self.found.exists and name not in self.found.deployed):
             return name
         candidates = self.candidates
         if self.found.exists and len(candidates) > 1:
@@ -60,9 +57,7 @@ class OwnProject:
     @property
     def candidates(self) -> list[Relative]:
         """The applications that the command may mean."""
-        if self.found is None:
-            return []
-        relatives = relatives_in(self.found)
+        relatives = self.found.relatives
         fitting = [one for one in relatives if self._fits(one) or (one.stated_name is None and not self.found.exists)]
         with_previews = [one for one in fitting if one.has_previews]
         if self.for_preview and len(with_previews) == 1:
@@ -85,8 +80,6 @@ class OwnProject:
         """Print what a command is about to change, or raise a usage error if there is any doubt about that."""
         if not show.is_for_person():
             raise click.UsageError("name the application; only a terminal lets this command take it from the folder")
-        if self.found is None:
-            raise click.UsageError("name the application, because the cluster is too old to recognize this folder")
         self._require_one()
         if doubt := self._other_folder():
             raise click.UsageError(f"name the application, because {doubt}")
@@ -117,7 +110,7 @@ class OwnProject:
         return ""
 
     def _other_folder(self) -> str:
-        if self.found is None or not self.found.exists or self.heading.name in self.found.deployed:
+        if not self.found.exists or self.heading.name in self.found.deployed:
             return ""
         return f"{self.heading.name} was deployed from another folder of this name"
 
@@ -134,11 +127,6 @@ class OwnProject:
         names = [candidate.name for candidate in self.candidates]
         if len(names) > 1:
             raise click.UsageError(f"name the application, because this project runs as {', '.join(names[:10])}")
-
-
-def relatives_in(found: Found) -> list[Relative]:
-    """Return the applications of a project. A host before 0.11.0 tells only their names."""
-    return found.relatives or [Relative(name) for name in found.deployed]
 
 
 def can_ask() -> bool:
@@ -162,7 +150,7 @@ def find_project(session: ClientSession, first: str | None, takes: str, for_prev
     if first is not None:
         if takes == "nothing" or (takes == "value" and _NAME.fullmatch(first)) or not _may_be_in_project(folder):
             return None
-        if (named := look_up(session, first)) is None or named.exists:
+        if look_up(session, first).exists:
             return None
     from fleet.apps.clones._preview_routes import service_key
     from fleet.apps.project import ProjectError
@@ -178,8 +166,8 @@ def find_project(session: ClientSession, first: str | None, takes: str, for_prev
     if heading is None:
         return None
     found = look_up(session, heading.name, heading.checkout)
-    if first is not None and takes == "service" and (found is None or service_key(first) not in found.services):
-        if found is not None and found.services:
+    if first is not None and takes == "service" and service_key(first) not in found.services:
+        if found.services:
             services = ", ".join(found.services)
             unknown = f"unknown application {first[:80]}, and the project here has no such service; it has {services}"
             die(show.cell(unknown), FAILED)
@@ -200,12 +188,6 @@ def look_up(
     checkout: Checkout | None = None,
     with_data: bool = False,
     earlier_places: tuple[str, ...] = (),
-) -> Found | None:
-    """Return what the cluster knows of a name and a checkout, or None if it is too old for that question."""
-    query = FIND.query(name, checkout, with_data, earlier_places)
-    try:
-        return session.try_fetch(query)
-    except (RemoteError, ClientTimeout, UnreachableError) as error:
-        if is_unknown_verb(error):
-            return None
-    return session.fetch(query)  # This reports the error like that of any other command.
+) -> Found:
+    """Return what the cluster knows of a name and a checkout."""
+    return session.fetch(FIND.query(name, checkout, with_data, earlier_places))

@@ -18,10 +18,8 @@ from actors.operator.verbs.app_clone import Clone
 from fleet.apps.choices import Kind
 from fleet.apps.clones.records import ClonePhase
 from fleet.apps.project import Project, scoped
-from fleet.version import HAS_PREVIEWS
 
 from ..following import deadline_of
-from ..machine_versions import require
 from ..output import show
 from ..session import TIMED_OUT, USAGE, ClientSession, die, warn
 from . import _cluster_name, loading, progress
@@ -68,7 +66,6 @@ def open_preview(session: ClientSession, options: DeployOptions) -> tuple[Deploy
         die("--preview excludes --clone, --rehearse, --backup, --omit, --heal and --close-port", USAGE)
     project, units = _load(options, options.name)
     cluster = _cluster_name.require_intended(session, project.cluster, options.cluster)
-    require(session, HAS_PREVIEWS)
     if not options.name and (source := _source_of(session, project)) != project.name:
         warn(show.cell(f"application: {source}" + (f"; cluster: {cluster}" if cluster else "")))
         project, units = _load(options, source)
@@ -102,7 +99,7 @@ def _source_of(session: ClientSession, project: Project) -> str:
     names = [candidate.name for candidate in own.candidates]
     if not names or own.is_doubtful:
         return project.name
-    if len(names) > 1 and own.found is not None and not own.found.exists:
+    if len(names) > 1 and not own.found.exists:
         die(f"this project runs as {', '.join(names[:10])}; choose one with --name", USAGE)
     return own.application
 

@@ -143,12 +143,6 @@ class Heading(NamedTuple):
     checkout: Checkout
 
 
-def application_in(folder: Path) -> str:
-    """Return the name that ``app deploy`` gives to the project in a folder, or an empty string if there is none."""
-    heading = heading_in(folder)
-    return heading.name if heading is not None else ""
-
-
 def heading_in(folder: Path) -> Heading | None:
     """Identify the project in a folder without translating it, or return None if there is none.
 
@@ -229,7 +223,7 @@ def read_translator(
 ) -> Translator:
     """Run Compose on a project, and return a function that translates the result.
 
-    A caller can thus try several translations, such as for older machines, without running Compose again. The arguments
+    A caller can thus try several translations, such as that of an earlier version, without running Compose again. The arguments
     are those of :func:`read_compose`.
     """
     named_files = [*files] if path.is_dir() else [path, *files]

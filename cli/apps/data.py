@@ -33,7 +33,7 @@ class AdoptOptions(NamedTuple):
 
 
 class DataPlan(Struct, frozen=True):
-    """The part of a host's plan that the client acts on; hosts before 0.4.0 have none."""
+    """The part of a host's plan that the client acts on."""
 
     copies: list[Copy] = []
     homes: dict[str, str] = {}

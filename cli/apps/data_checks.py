@@ -6,7 +6,7 @@ from typing import NoReturn
 
 import click
 
-from actors.operator.verb import Query, is_unknown_verb
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataCheck, DeployArguments
 from transport.errors import RemoteError
@@ -63,7 +63,7 @@ class _CheckFollower(Follower[DataCheck]):
         try:
             return self.session.try_fetch(self.question(), _ANSWER_S)
         except RemoteError as error:
-            if self._is_optional or is_unknown_verb(error):
+            if self._is_optional:
                 return DataCheck()
             raise
 

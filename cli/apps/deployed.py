@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_choice import WAITING, Waiting
 from fleet.apps import project_networks
 from fleet.apps.choices import Choice
-from fleet.apps.deployed import SECOND_TRANSLATION, Deployed
+from fleet.apps.deployed import Deployed
 from fleet.apps.project import Note, Project
 from fleet.version import VERSION
-from kernel.errors import BadRequest, Missing
+from kernel.errors import BadRequest
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..machine_versions import machines_lacking
 from ..session import ClientSession
 from .data import checkout_of
 
@@ -24,25 +21,13 @@ _FAILURES = (RemoteError, ClientTimeout, UnreachableError)
 
 def read_deployed(session: ClientSession, application: str) -> Deployed | None:
     """None if the application has no live release; exits if the cluster cannot tell."""
-    query = app_verbs.DEPLOYED.query(application, client_version=VERSION)
-    try:
-        return session.try_fetch(query)
-    except _FAILURES as error:
-        if is_unknown_verb(error):
-            return _from_units(session, application)
-        return session.fetch(query)  # it explains the error, if that has not passed
+    return session.fetch(app_verbs.DEPLOYED.query(application, client_version=VERSION))
 
 
 def read_waiting(session: ClientSession, project: Project, is_named: bool = True) -> Waiting:
-    """Return the remembered and suspended choices of a project's application.  Hosts before 0.7.0 know of none."""
+    """Return the remembered and suspended choices of a project's application."""
     units = [f"{project.name}-{file}" for file in project.files if file.endswith(".container")]
-    query = WAITING.query(project.name, units, is_named, checkout_of(project))
-    try:
-        return session.try_fetch(query)
-    except _FAILURES as error:
-        if is_unknown_verb(error):
-            return Waiting()
-        return session.fetch(query)  # it explains the error, if that has not passed
+    return session.fetch(WAITING.query(project.name, units, is_named, checkout_of(project)))
 
 
 def networks_to_join(session: ClientSession, project: Project) -> list[Choice]:
@@ -81,17 +66,3 @@ def _texts_of(session: ClientSession, application: str) -> list[str]:
             return []
         deployed = read_deployed(session, application)
     return list(deployed.texts.values()) if deployed is not None else []
-
-
-def _from_units(session: ClientSession, application: str) -> Deployed | None:
-    """Hosts before 0.5.0 show the files of a release only one by one."""
-    if not any(row.app == application and row.release for row in session.fetch(app_verbs.LIST.query())):
-        return None
-    texts = {}
-    for row in session.fetch(app_verbs.STATUS.query(application)).services:
-        try:
-            texts[row.unit] = session.try_fetch(unit_verbs.CAT.query(row.unit))
-        except _FAILURES as error:
-            if not (isinstance(error, RemoteError) and error.code in (Missing.code, "forbidden")):  # it was destroyed
-                texts[row.unit] = session.fetch(unit_verbs.CAT.query(row.unit))
-    return Deployed(texts, has_checkout=not machines_lacking(session, SECOND_TRANSLATION))  # probably

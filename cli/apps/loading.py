@@ -15,20 +15,20 @@ import msgspec
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.choices import Changes, Kind
-from fleet.apps.deployed import FIRST_TRANSLATION, SECOND_TRANSLATION
+from fleet.apps.deployed import FIRST_TRANSLATION
 from fleet.apps.notes import digests_of
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Provenance, Reading
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
-from fleet.version import GUARDS_DATA, STORES_CHOICES, VERSION, is_older
+from fleet.version import VERSION, is_older, sort_key
 
 from ..files.imports import fill_volumes, imports_of
 from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
-from ..machine_versions import machine_versions, machines_lacking, require
+from ..machine_versions import machine_versions
 from ..session import USAGE, ClientSession, die, warn
 from ..units.origins import commit_of
 from . import edits
@@ -62,8 +62,6 @@ def load(
     try:
         name = check_name(name) if name else ""
         project = _read_project(path, name, profiles, files, env_files, session, adopt_routes, changes)
-        if session is not None and changes.added:
-            require(session, STORES_CHOICES)
         if session is not None and changes.removed:
             project = _without_choices(session, project, changes)
         if session is not None and adopt_routes is None and project.offered_routes:
@@ -101,7 +99,7 @@ def _read_project(
         chosen = f"{changes.added[0].kind} {changes.added[0].subject}"
         raise ProjectError(f"{path}: '{chosen}' can be stored only for a Compose file; edit the unit files instead")
     project = read_folder(path, name)
-    if session is not None and not machines_lacking(session, app_verbs.DEPLOYED_SINCE):
+    if session is not None:
         deployed = read_deployed(session, project.name)
         if deployed is not None and deployed.is_restricted and deployed.is_of_first:
             return _note_old_translation(
@@ -117,36 +115,21 @@ def _for_cluster(session: ClientSession, translate: Translator, project: Project
     change the application only in restricted ways, it is translated as the live release was, because a newer
     translation would count as a change of theirs.
     """
-    versions = machine_versions(session)
-    older = [name for name, version in versions.items() if is_older(version, GUARDS_DATA)]
-    if older:
-        warn(
-            f"not all machines have Argosy {GUARDS_DATA} ({', '.join(older[:5])}), so a restart loses the "
-            "volumes that only an image declares, and restarts the services that wait for its health; "
-            "deploy again after the upgrade. Those machines are not searched for existing data"
-        )
-    version = VERSION
-    if older:
-        version = SECOND_TRANSLATION  # For these machines, `is_upgraded=False` selects an even older translation.
-    else:
-        for machine_version in versions.values():
-            if is_older(machine_version, version):
-                version = machine_version
+    version = min([VERSION, *machine_versions(session).values()], key=sort_key)
     deployed = read_deployed(session, project.name)
-    may_join = not is_older(version, STORES_CHOICES) and not (deployed is not None and deployed.keeps_rights)
-    joins = networks_to_join(session, project) if may_join else []
-    if older or joins or deployed is not None or version != VERSION:
-        project = translate(is_upgraded=not older, version=version, deployed=deployed, joins=joins)
+    joins = [] if deployed is not None and deployed.keeps_rights else networks_to_join(session, project)
+    if joins or deployed is not None or version != VERSION:
+        project = translate(version=version, deployed=deployed, joins=joins)
     waiting = read_waiting(session, project, is_named)
     attempts = (waiting.choices, [choice for choice in waiting.choices if choice.kind != Kind.ROUTE])
     for chosen in filter(None, attempts) if waiting.applies else ():
         with suppress(ProjectError):  # The host adds those of the missing choices that fit, and suspends the others.
-            return translate(is_upgraded=not older, version=version, deployed=deployed, joins=[*joins, *chosen])
+            return translate(version=version, deployed=deployed, joins=[*joins, *chosen])
     if deployed is None or not deployed.is_restricted or not is_older(deployed.version, version):
         return project
     is_first = deployed.version == FIRST_TRANSLATION
     try:
-        old_translation = translate(is_upgraded=not older and not is_first, version=deployed.version, deployed=deployed)
+        old_translation = translate(is_upgraded=not is_first, version=deployed.version, deployed=deployed)
     except ProjectError:  # The file has changed, and uses a feature that the old translation lacks.
         return project
     return (
@@ -207,14 +190,6 @@ def _warn_of_unit_files(folder: Path) -> list[Note]:
     return [Note("", text, is_warning=True)] if names else []
 
 
-def older_machines(session: ClientSession) -> list[str]:
-    """Return the machines that run a version before 0.4.0.
-
-    If the host that answers is that old, it does not report versions, so all machines are returned.
-    """
-    return machines_lacking(session, GUARDS_DATA)
-
-
 def prepare_release(
     session: ClientSession,
     project: Project,
@@ -251,11 +226,10 @@ def prepare_release(
         )
         is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
         data_notes: list[Note] = []
-        if not is_first and not older_machines(session):
+        if not is_first:
             files, data_notes = keep_volumes(session, files, project.name, sources)
         files, handovers, owner_notes = set_owners(session, project, files, sources)
     data_notes += owner_notes
-    data_notes += [Note("", text, is_warning=True) for text in shipment.exposures(session)]
     imports = imports_of(project, files)
     # The notes about edits are left out of this, because they are news even if they read as before.
     lasting = [*project.notes, *data_notes, *(Note("", "", topic=volume) for volume in imports)]

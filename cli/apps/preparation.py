@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.project import Note, Project
 
 from ..session import ClientSession
 from . import _cluster_name, _first_deployment, loading
-from .data import search_of
 from .folder import Units
 from .options import DeployOptions, PlanOptions, ReleaseOptions
 from .target import Target
@@ -35,7 +33,7 @@ def for_plan(session: ClientSession, options: PlanOptions) -> tuple[DeployArgume
 
 def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[DeployArguments, list[Note]]:
     """Return a release and its notes, and send the cluster the images, files, secrets and data that it needs."""
-    target, project, units = _load(session, options, options.maintenance)
+    target, project, units = _load(session, options)
     if options.rehearse:
         from .rehearsals import require_live
 
@@ -54,10 +52,9 @@ def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[Depl
     return release, [*project.notes, *notes, *about_name]
 
 
-def _load(session: ClientSession, options: ReleaseOptions, maintenance: bool = False) -> tuple[Target, Project, Units]:
-    """Read the project.  If the cluster is too old for an option, exit before anything is built or sent."""
-    session.remembers_machines = True
-    adoption = options.adoption()
+def _load(session: ClientSession, options: ReleaseOptions) -> tuple[Target, Project, Units]:
+    """Read the project."""
+    options.adoption()  # Contradictory options end the command before the cluster is asked.
     target = Target.of_options(options.name, options.clone)
     project, units = target.load(
         session,
@@ -69,5 +66,4 @@ def _load(session: ClientSession, options: ReleaseOptions, maintenance: bool = F
         changes=options.changes(),
     )
     _cluster_name.confirm(session, project.cluster, options.cluster, options.as_json)
-    session.check(app_verbs.DEPLOY([], project.name, search=search_of(project, {}, adoption), maintenance=maintenance))
     return target, project, units

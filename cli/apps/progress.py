@@ -356,7 +356,7 @@ def about_pull(reason: str, cause: str | None = None) -> str:
 
 
 def _is_image_deleted(reason: str, cause: str | None) -> bool:
-    """Return whether a failure is due to a deleted image. Hosts before 0.6.0 give no cause, only the reason."""
+    """Return whether a failure is due to a deleted image. Records from before 0.6.0 have only the reason."""
     return (cause or cause_of_old_message(reason)) == Cause.IMAGE_DELETED
 
 

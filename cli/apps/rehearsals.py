@@ -9,19 +9,17 @@ import click
 import msgspec
 
 from actors.operator.command import Command
-from actors.operator.verb import Query, is_unknown_verb
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_rehearsal as verbs
 from fleet.apps.notes import parse_note
 from fleet.apps.rehearsals.records import Outcome, Probe, Purpose, Rehearsals, Run, Schedule
 from fleet.images.names import shortened
 from fleet.troubles.rehearsals import about_proof
-from fleet.version import CLONES_APPLICATIONS
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..following import Advice, Follower, Pulse, deadline_of
-from ..machine_versions import require
 from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, USAGE, ClientSession, die, warn
@@ -53,19 +51,12 @@ def probes(tests: Tests) -> tuple[Probe, ...]:
     return tuple(Probe(service, argv(command)) for service, command in tests)
 
 
-def require_version(session: ClientSession) -> None:
-    """Exit unless the cluster can rehearse."""
-    require(session, CLONES_APPLICATIONS)
-
-
 def warn_of_obstacles(session: ClientSession, purpose: Purpose, args: verbs.ScheduleArguments) -> list[str]:
     """Print what will stop the updates or drills of an application, and return it."""
     question = verbs.OBSTACLES.query(args.name, tests=args.tests, compares=args.compares, purpose=purpose)
     try:
         obstacles = session.try_fetch(question, _OBSTACLES_S)
     except (RemoteError, ClientTimeout, UnreachableError) as error:
-        if is_unknown_verb(error):
-            return []
         obstacles = [f"it is unknown whether {args.name} can be rehearsed: {error}"]
     for obstacle in obstacles:
         warn(show.cell(f"warning: {obstacle}"))
@@ -74,7 +65,6 @@ def warn_of_obstacles(session: ClientSession, purpose: Purpose, args: verbs.Sche
 
 def require_live(session: ClientSession, name: str) -> None:
     """Exit unless there is something to clone, before images are built and data is imported."""
-    require_version(session)
     if read_deployed(session, name) is None:
         die(f"{name} has no live release, so there is nothing to clone; deploy it once without --rehearse", FAILED)
 
@@ -268,7 +258,7 @@ def drills(session: ClientSession, name: str) -> tuple[dict[str, float | None], 
     """When each backup was verified, with None for one that failed; and a sentence about the last success."""
     try:
         record = session.try_fetch(verbs.SHOW.query(name))
-    except RemoteError:  # the host is older, or the application is not in this cluster
+    except RemoteError:  # the application is not in this cluster
         return {}, ""
     found: dict[str, float | None] = {record.proof.backup: record.proof.time} if record.proof else {}
     for run in (run for run in record.runs if run.backup and run.outcome in (Outcome.VERIFIED, Outcome.FAILED)):

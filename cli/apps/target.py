@@ -10,9 +10,7 @@ from typing import TypedDict, Unpack
 from actors.operator.verbs import app as app_verbs
 from fleet.apps.choices import Changes
 from fleet.apps.project import Project
-from fleet.version import DEPLOYS_TO_CLONES
 
-from ..machine_versions import machines_lacking
 from ..session import USAGE, ClientSession, die
 from . import loading
 from .folder import Units
@@ -49,6 +47,5 @@ class Target:
     def load(self, session: ClientSession, path: Path, **choices: Unpack[_Selection]) -> tuple[Project, Units]:
         """Read a project, and exit if the cluster refuses the target.  No image, file or secret is sent before that."""
         project, units = loading.load(path, self.name, session=session, **choices)
-        if self.is_clone or not machines_lacking(session, DEPLOYS_TO_CLONES):
-            session.call(app_verbs.CHECK_TARGET([], project.name, is_named=bool(self.name), is_clone=self.is_clone))
+        session.call(app_verbs.CHECK_TARGET([], project.name, is_named=bool(self.name), is_clone=self.is_clone))
         return project, units

@@ -28,7 +28,7 @@ def describe_relapse(followed: Followed) -> str:
 def _is_partly_undone(release: ReleaseRow) -> bool:
     """Return whether the rollback of a failed release was stopped before it was complete.
 
-    Hosts before 0.6.0 record no cause, and show this only in the text of the reason.
+    A release that was stored before 0.6.0 has no cause, and shows this only in the text of the reason.
     """
     return release.is_partly_undone if release.cause else release.reason.endswith(ROLLBACK_STOPPED)
 

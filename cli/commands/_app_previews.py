@@ -7,9 +7,7 @@ import click
 from actors.operator.verbs import _app_preview as verbs
 from fleet.apps.clones.records import PREVIEW_LIMIT, PREVIEW_TTL_S, PREVIEWS_MAX
 from fleet.unitfile import syntax
-from fleet.version import HAS_PREVIEWS
 
-from ..machine_versions import require
 from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import USAGE, ClientSession, die
@@ -59,8 +57,6 @@ def app_previews(
         seconds = syntax.duration(ttl) if ttl is not None else None
     except ValueError:
         die(f"--ttl {ttl!r}: expected a duration, such as 12h or 3d", USAGE)
-    if changes_settings:
-        require(session, HAS_PREVIEWS)
     change = verbs.CONFIGURE.query(name, "" if off else route, limit, seconds)
     reply = session.fetch_reply(change if changes_settings or off else verbs.LIST.query(name))
     found = reply.value

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import cluster as cluster_verbs
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -15,8 +14,7 @@ def warn_of_costs(session: ClientSession, without: str = "", voters: int = 0) ->
     try:
         warnings = session.try_fetch(cluster_verbs.COSTS.query(without=without, voters=voters))
     except (RemoteError, ClientTimeout, UnreachableError) as error:
-        if not is_unknown_verb(error):
-            warn(f"the effect on failover was not checked: {error}")
+        warn(f"the effect on failover was not checked: {error}")
         return
     for text in warnings:
         warn(text)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs._exposure import EXPOSURE, Exposure
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -20,8 +19,7 @@ def fetch_advice(session: ClientSession, machine: str, name: str) -> list[str]:
     try:
         exposure = session.try_fetch(EXPOSURE.query(machine))
     except (RemoteError, ClientTimeout, UnreachableError) as error:
-        why = "the host is too old for that" if is_unknown_verb(error) else str(error)
-        return [cell(f"what {name} may know could not be listed ({why}); {_MANUAL}")]
+        return [cell(f"what {name} may know could not be listed ({error}); {_MANUAL}")]
     heading = f"if {name} was stolen or broken into, it may know the following; {_MANUAL}"
     return [cell(heading), *(f"- {cell(line)}" for line in _advice(exposure))]
 

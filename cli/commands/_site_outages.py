@@ -30,7 +30,7 @@ def warn_of_outages(
 ) -> bool:
     """Name the sites that need what is selected, on standard error, and return whether there are any.
 
-    The starts at work that need it are named too. Hosts before 0.8.0 name no sites.
+    The starts at work that need it are named too.
     """
     from actors.operator.verbs.ingress import OutagesArguments
 

@@ -499,9 +499,6 @@ def app_remove(
         lines.append(f"{unit} makes no more backups; those in {repository} are kept")
     if removed.remembered:
         lines.append(show.cell(f"remembered for its next deployment: {', '.join(removed.remembered)}"))
-    if removed.forgotten:
-        why = "the cluster is being upgraded, so its next deployment needs the options for these again"
-        warn(show.cell(f"warning: {why}: {', '.join(removed.forgotten)}"))
     if removed.kept_secrets:
         remedy = f"an administrator deletes them with 'argosy app remove {name} --secrets'"
         warn(show.cell(f"kept secrets: {', '.join(removed.kept_secrets)}; {remedy}"))

@@ -96,7 +96,6 @@ def app_update(
     """
     if check and (every is not None or tests):
         die("--check only lists images; it cannot be combined with --every or --test", USAGE)
-    rehearsals.require_version(session)
     when = verbs.NOW if every is None else every
     args = verbs.ScheduleArguments(name, when, rehearsals.probes(tests) or None, min_age, compares, maintenance)
     if not check:

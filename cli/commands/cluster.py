@@ -106,7 +106,7 @@ def cluster_status(session: ClientSession) -> Answer:
         f"commit {status.commit_index}  revision {status.revision}  {tolerance}"
     )
     parts: list[str | Table] = [head, Table.of(status.members, _MEMBER_COLUMNS)]
-    if status.authority_end:  # an older host may leave it out
+    if status.authority_end:
         parts.append(f"the cluster's authority ends {show.day(status.authority_end)}; its successor is ready before")
     parts += show.problems([(row.machine, row.text) for row in status.problems])
     parts += [show.cell(f"the voters {one} and {other} cannot reach each other") for one, other in status.broken_links]

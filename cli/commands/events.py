@@ -9,14 +9,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import click
-import msgspec
 from click.core import ParameterSource
 from msgspec.structs import replace
 from rich.markup import escape
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs.cluster import EventsArguments
-from fleet.events.rows import EventRow, Selection
 
 from ..moments import time_range
 from ..output import screen, show
@@ -89,18 +87,6 @@ class _Reader:
         self._revision = 0
         self._warned: set[str] = set()
         self.has_losses = False
-        unit = wanted.unit if "." in wanted.unit or not wanted.unit else f"{wanted.unit}.service"
-        self._selection = Selection(
-            limit=0,
-            after=None,
-            before=None,
-            since=wanted.since_time,
-            until=wanted.until_time,
-            app="",
-            unit=unit,
-            machine=wanted.machine,
-            kinds=tuple(wanted.kinds),
-        )
 
     def last(self, count: int) -> Iterator[Row]:
         """The newest events."""
@@ -132,22 +118,11 @@ class _Reader:
 
     def _rows(self, answer: dict[str, Any]) -> list[Row]:
         self._revision = answer["revision"]
-        if "notices" not in answer:
-            return self._of_old_host(answer["rows"])
         for notice in answer["notices"]:
             self.has_losses |= bool(notice["until"])
             self._warn(notice["text"])
         rows: list[Row] = answer["rows"]
         return rows
-
-    def _of_old_host(self, rows: list[Row]) -> list[Row]:
-        """A host of version 0.2.0 selects nothing."""
-        wanted = self._wanted
-        if wanted.app or wanted.trouble:
-            die("the host that answers has version 0.2.0, which knows neither --app nor --trouble", FAILED)
-        if wanted.since_time or wanted.until_time:
-            self._warn("the host that answers has version 0.2.0, and knows only the last events")
-        return [row for row in rows if self._selection.has(msgspec.convert(row, EventRow))]
 
     def _warn(self, text: str) -> None:
         if text not in self._warned:

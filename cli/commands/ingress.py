@@ -210,7 +210,6 @@ def ingress_enable(
         floating_take_over=floating_take_over or None,
         floating_timeout_s=floating_timeout,
     )
-    session.check(command)
     former = label_machines(session, machines) if machines else []
     rows = session.call(command, within + 5)
     if former and any(row["state"] == "serving" and row["machine"] not in former for row in rows):

@@ -137,9 +137,7 @@ def _describe(change: DnsChange, arguments: DnsArguments) -> Iterator[str]:
         yield f"No longer maintained: {some(change.released)}."
     if (longest := max(records.ttl for records in change.records)) > arguments.ttl:
         yield f"The present records have a TTL of up to {longest} s; lower it at the provider if it stays."
-    if change.warnings is None:
-        yield "Before 0.7.0, hosts can damage a zone or switch off Cloudflare's proxy; upgrade the cluster first."
-    for warning in change.warnings or ():
+    for warning in change.warnings:
         yield f"{warning}."
     yield (
         f"After a failure, this helps only visitors who arrive after the TTL of {arguments.ttl} s. "

@@ -13,7 +13,6 @@ from actors.operator.verbs.machine import MachineDetails
 from fleet.cluster._machine_names import ambiguity, matching
 from fleet.figures.values import Disk
 from fleet.unitfile import syntax
-from fleet.version import UNNAMED, is_older
 
 from ..following import Advice, deadline_of, going_on
 from ..output import show
@@ -224,8 +223,6 @@ def _what_may_run(details: MachineDetails) -> str:
             f"from it, until its host reaches a voter. To stop them now, {remedy}"
         )
     running = f" ({listed})" if units else ""
-    if is_older(details.argosy or UNNAMED, "0.6.0"):
-        return f"{name} has an earlier version of Argosy, and keeps running its units{running}. To stop them, {remedy}"
     return f"{name} will stop its units{running}, except storage servers. If it is compromised or cut off, {remedy}"
 
 

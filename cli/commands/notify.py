@@ -10,7 +10,6 @@ from typing import Any
 
 import click
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import notify as notify_verbs
 from fleet.notify.heartbeat import BEAT_S, State, check_url
 from fleet.notify.records import check_name
@@ -160,7 +159,7 @@ def _heartbeat_lines(session: ClientSession) -> list[str]:
     try:
         status = query.read(session.try_call(query.command))
     except RemoteError as error:
-        return [] if is_unknown_verb(error) else [cell(f"heartbeat: unknown; {error}")]
+        return [cell(f"heartbeat: unknown; {error}")]
     if status.state is State.OFF:
         return []
     parts = [f"heartbeat: {status.state}", status.reason]

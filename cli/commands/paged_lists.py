@@ -1,7 +1,4 @@
-"""Reads all routes or services in pages, so that no host encodes every instance of a large fleet at once.
-
-A host before 0.7.0 answers the first request with everything, and names no next page.
-"""
+"""Reads all routes or services in pages, so that no host encodes every instance of a large fleet at once."""
 
 from __future__ import annotations
 
@@ -19,8 +16,7 @@ def services(session: ClientSession) -> list[dict[str, Any]]:
     """Return the whole answer of ``service.list``."""
     rows: list[dict[str, Any]] = session.call(service.LIST(limit=PAGE_INSTANCES))
     while rows and (after := rows[-1].pop("next", "")):
-        page = session.call(service.LIST(limit=PAGE_INSTANCES, after=after))
-        rows += [row for row in page if row["service"] > after]  # The session may have moved to an earlier host.
+        rows += session.call(service.LIST(limit=PAGE_INSTANCES, after=after))
     return rows
 
 

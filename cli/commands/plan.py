@@ -13,7 +13,6 @@ from actors.operator.verbs import deploy as deploy_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.deploy import PlanArguments
 from fleet.deploy.pruning import set_name
-from fleet.unitfile import names
 
 from ..files.shipping import ship_files
 from ..output import show
@@ -54,22 +53,6 @@ def _arguments(session: ClientSession, paths: tuple[str, ...], group: str, prune
     )
 
 
-def _plan(session: ClientSession, arguments: PlanArguments, needs_origin: bool) -> dict[str, Any]:
-    """Ask for a plan.  ``needs_origin``: it prunes without ``--set``, which hosts before 0.3.0 do by name alone."""
-    plan: dict[str, Any] = session.call(deploy_verbs.PLAN.of(arguments))
-    if needs_origin and "application" not in plan:
-        given = {names.parse(file.name).full for file in arguments.files}
-        destroyed = [row["unit"] for row in plan["rows"] if row["change"] == "destroy"]
-        if pruned := [unit for unit in destroyed if names.parse(unit).template not in given]:
-            die(
-                f"--prune: nothing was changed, because this host's version cannot tell whether {', '.join(pruned)} "
-                "belong to another application. If they do, give each application its own set with --set NAME; "
-                f"if not, '--set {arguments.set}' destroys them",
-                USAGE,
-            )
-    return plan
-
-
 @click.command("plan")
 @plan_options
 @as_json_option
@@ -81,7 +64,7 @@ def unit_plan(session: ClientSession, paths: tuple[str, ...], group: str, prune:
     """
     arguments = _arguments(session, paths, group, prune, is_plan=True)
     try:
-        plan = _plan(session, arguments, prune and not group)
+        plan = session.call(deploy_verbs.PLAN.of(arguments))
     except SystemExit as ended:
         raise SystemExit(USAGE if ended.code == FAILED else ended.code) from None
     print_json(plan) if as_json else _show_plan(plan)
@@ -130,17 +113,14 @@ def unit_apply(
     --prune is refused if the set's units may belong to another project. In that case, name the set with --set.
     """
     arguments = _arguments(session, paths, group, prune, is_plan=False)
-    needs_origin = prune and not group
     asks = not token and not yes and not as_json and sys.stdout.isatty()
     if asks:
-        plan = _plan(session, arguments, needs_origin)
+        plan = session.call(deploy_verbs.PLAN.of(arguments))
         _show_plan(plan)
         if not plan["changes"]:
             return
         click.confirm("Apply these changes?", abort=True)
         token = plan["token"]
-    elif needs_origin and "application" not in (plan := _plan(session, arguments, needs_origin)):
-        token = token or plan["token"]  # an older host makes only the changes that were checked here
     answer = session.call(
         deploy_verbs.APPLY(arguments.files, arguments.set, arguments.prune, arguments.origin, plan=token)
     )

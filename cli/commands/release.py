@@ -26,7 +26,6 @@ from ..session import FAILED, USAGE, ClientSession, die
 from ..usage.help import Group
 from . import complete
 from ._erased_paths import warn_of_erased_paths
-from ._release_ceph import refuse_other_ceph
 from .options import answers, lists, pass_session
 
 #: The number of chunks that are uploaded with one request.
@@ -270,16 +269,14 @@ def rollout(
     try:
         plan = {
             "canaries": canaries,
-            "failures_max": failures or 1,  # The default of 0.7.0 is 2.
+            "failures_max": failures or 1,
             "failure_percent": failure_percent,
             "waves": [int(part.strip().rstrip("%")) for part in waves.split(",")] if waves else None,
             "soak": syntax.duration(soak) if soak else None,
         }
     except ValueError as error:
         die(f"--waves or --soak: {error}", USAGE)
-    if not upgrade_ceph:
-        refuse_other_ceph(session, channel, version)
-    elif failures not in (None, 1):
+    if upgrade_ceph and failures not in (None, 1):
         die(ceph_change.HALTS_AT_ONCE, USAGE)
     warn_of_erased_paths(session, channel, version, yes=yes, refuses=refuse_data_loss)
     command = release_verbs.ROLLOUT(channel=channel, version=version, plan=plan, upgrade_ceph=upgrade_ceph)

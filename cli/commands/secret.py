@@ -7,13 +7,10 @@ from pathlib import Path
 
 import click
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import secret as secret_verbs
 from fleet.images import logins
 from fleet.unitfile import secrets
 from kernel.host_port import host_of, is_loopback
-from transport.client import ClientTimeout, UnreachableError
-from transport.errors import RemoteError
 
 from ..output import show
 from ..output.countdown import wait_for_cancel
@@ -82,7 +79,7 @@ def secret_delete(session: ClientSession, name: str, force: bool = False, yes: b
 
     The units that need it are named first. Those that run keep their copy, but cannot start again until it is set.
     """
-    users = _users(session, name)
+    users = session.fetch(secret_verbs.USERS.query(name=name))
     if users.count:
         warn(f"warning: these units need the secret {name} to start, or for their routes:")
         for unit in users.units:
@@ -93,17 +90,6 @@ def secret_delete(session: ClientSession, name: str, force: bool = False, yes: b
             wait_for_cancel("deleting", "nothing was deleted")
     session.call(secret_verbs.DELETE.of(secret_verbs.DeleteArguments(name=name, force=force)))
     click.echo(f"secret {name}: deleted")
-
-
-def _users(session: ClientSession, name: str) -> secret_verbs.Users:
-    """Return the units that need a secret.  Hosts before 0.8.0 know of none."""
-    query = secret_verbs.USERS.query(name=name)
-    try:
-        return session.try_fetch(query)
-    except (RemoteError, ClientTimeout, UnreachableError) as error:
-        if is_unknown_verb(error):
-            return secret_verbs.Users([], 0)
-    return session.fetch(query)  # This explains the error, if it has not passed.
 
 
 @secret.command("rotate")

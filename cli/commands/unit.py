@@ -11,7 +11,6 @@ import click
 from actors.operator.command import Command
 from actors.operator.verbs import unit as unit_verbs
 from fleet.sizes import format_size
-from fleet.unitfile import names
 
 from ..output import show
 from ..output.show import Answer, Table
@@ -225,8 +224,7 @@ def unit_destroy(session: ClientSession, units: tuple[str, ...], no_block: bool)
     warn_of_outages(session, units=known)
     query = unit_verbs.DESTROY.query(units=known, no_block=no_block, within=session.timeout, report=True)
     answer = session.fetch(query, session.timeout + 5)
-    if isinstance(answer, bool):  # hosts before 0.3.0 do not report
-        answer = unit_verbs.Destroyed([names.parse(name).full for text in known for name in names.expand(text)], [])
+    assert not isinstance(answer, bool)  # only without ``report``
     return Answer(
         True,
         *(f"{name}: destroyed" for name in answer.destroyed),
@@ -298,7 +296,7 @@ def unit_status(session: ClientSession, name: str) -> Answer:
     """
     status = session.call(unit_verbs.STATUS(unit=name, brief=True))
     parts: list[str | Table] = [Table(status["rows"], _STATUS_COLUMNS), f"why: {status['why']['reason']}"]
-    if status.get("processes"):  # hosts of version 0.1.0 do not list them
+    if status.get("processes"):
         parts.append(Table(status["processes"], _PROCESS_COLUMNS))
     if status.get("history"):
         parts.append(Table(status["history"][-5:], _HISTORY_COLUMNS))

@@ -14,7 +14,6 @@ import msgspec
 from msgspec.structs import replace
 
 from actors.operator.arguments import UnitFile
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
@@ -34,7 +33,6 @@ from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..apps.loading import older_machines
 from ..output import volume_progress
 from ..output.show import Answer, ColumnsOf, Table, amount
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
@@ -43,7 +41,6 @@ from ..usage.help import Group
 from . import complete
 from .backups.options import (
     about_emptying,
-    check_change,
     cluster_label,
     confirm_takeover,
     keep_option,
@@ -345,12 +342,10 @@ def volume_backup(
     REPOSITORY is a directory on the volume's machine, or s3:https://HOST/BUCKET.  Set the password that
     encrypts the backups first: `argosy secret set restic-password`.  Nobody can read them without it.
     """
-    check_change(session, change)
     try:
         backup = backups.Backup(name, session.fetch(volume_verbs.PATH.query(volume=name)), repository)
         _initialize(session, name, repository, new_repository)
-        older = older_machines(session)
-        policy = _stored_policy(session, backup, change, can_list=not older).changed(change, time.time())
+        policy = _stored_policy(session, backup, change).changed(change, time.time())
         stored_timer = _stored_file(session, f"{backup.name}.timer")
         is_frequent = backup_timers.is_frequent(every, stored_timer, time.time())
         job = BackupJob((name,), repository, policy.keep, max_pause, policy=policy, is_frequent=is_frequent)
@@ -362,9 +357,7 @@ def volume_backup(
     print_warnings(_denser.warnings(policy, stored_timer, every, time.time()))
     if repository.startswith("/"):
         warn(f"unless {repository} is a network share, these backups are lost with the volume's machine")
-    if older:
-        warn(f"these backups read live files and are unsafe; repeat this command after upgrading {', '.join(older)}")
-    files = {f"{backup.name}.service": backup.unit(policy.plain_keep or 10_000) if older else job.unit()}
+    files = {f"{backup.name}.service": job.unit()}
     if every:
         files[f"{backup.name}.timer"] = timer
     units = [UnitFile(unit, text, path=unit) for unit, text in files.items()]
@@ -374,7 +367,7 @@ def volume_backup(
     session.call(unit_verbs.RESTART(units=[backup.name], within=session.timeout - 1))
     click.echo(f"{name} is backed up; 'argosy unit logs {backup.name}' shows how")
     _warn_of_flaw(session, backup.name)
-    made = [] if older else _backups(session, name, repository, "")[-1:]
+    made = _backups(session, name, repository, "")[-1:]
     if made and made[0].unsafe:
         warn(f"the backup is unsafe, because {made[0].unsafe}; 'argosy doctor' has the remedy")
 
@@ -564,9 +557,7 @@ def _announced(session: ClientSession, request: RestoreArguments, yes: bool) -> 
     try:
         found = session.try_fetch(volume_verbs.PLAN_RESTORE.query_of(request), REPOSITORY_S)
     except RemoteError as error:
-        if not is_unknown_verb(error):
-            die(f"{error}; the data is unchanged", outcome_of(error).exit)
-        return request, []
+        die(f"{error}; the data is unchanged", outcome_of(error).exit)
     except (ClientTimeout, UnreachableError) as error:
         die(f"the backup could not be looked up: {error}", UNREACHABLE)
     what = request.snapshot if is_name(request.snapshot) else f"backup {found.snapshot[:8]}"
@@ -597,18 +588,16 @@ def _stored_file(session: ClientSession, unit: str) -> str:
     return rows[0].content if rows else ""
 
 
-def _stored_policy(session: ClientSession, backup: backups.Backup, change: PolicyChange, can_list: bool) -> Policy:
+def _stored_policy(session: ClientSession, backup: backups.Backup, change: PolicyChange) -> Policy:
     """The settings of the last command, so that a backup by hand deletes nothing that the schedule keeps."""
     text = _stored_file(session, f"{backup.name}.service")
     keep = re.search(r"--keep(?:=|-last )(\d+)", text)
     policy = Policy.of_unit(text, int(keep[1]) if keep else backups.KEEP)
-    if not text and can_list:
+    if not text:
         policy = Policy.initial(change)
     policy = replace(policy, keep=policy.keep and max(policy.keep, backups.KEEP))
     is_new = backups.repository_in(text) != backup.repository
-    listed = (
-        _backups(session, backup.volume, backup.repository, "") if can_list and (is_new or change.take_over) else []
-    )
+    listed = _backups(session, backup.volume, backup.repository, "") if is_new or change.take_over else []
     policy = policy.continuing([one for one in listed if not one.series], is_new, change.take_over)
     return replace(policy, taken_over=0) if is_new else policy
 
@@ -622,14 +611,13 @@ def _warn_of_flaw(session: ClientSession, unit: str) -> None:
 
 
 def _initialize(session: ClientSession, name: str, repository: str, is_new: bool) -> None:
-    """Open or create a repository; with a host of version 0.2.0, the first backup does that."""
+    """Open or create a repository."""
     query = volume_verbs.INIT_REPOSITORY.query(volume=name, repository=repository, new_repository=is_new)
     try:
         if warning := session.try_fetch(query, REPOSITORY_S):
             print_warnings([warning])
     except RemoteError as error:
-        if not is_unknown_verb(error):
-            die(str(error), outcome_of(error).exit)
+        die(str(error), outcome_of(error).exit)
     except (ClientTimeout, UnreachableError) as error:
         die(f"the repository could not be checked: {error}", UNREACHABLE)
 

@@ -55,12 +55,7 @@ class Calls:
 
     def _session(self) -> object:
         verbs = sorted(allowed.VIEWS | allowed.ACTIONS)
-        try:
-            caller = msgspec.convert(self._links.view(access_verbs.WHOAMI(verbs)), Caller)
-        except ArgosyError as error:
-            if not is_unknown_verb(error):
-                raise
-            caller = Caller("", "", [], [], verbs)
+        caller = msgspec.convert(self._links.view(access_verbs.WHOAMI(verbs)), Caller)
         name = msgspec.convert(self._links.view(cluster_verbs.STATUS()), _Status).name
         return {**msgspec.structs.asdict(caller), "cluster": name, "context": self._context, "version": VERSION}
 

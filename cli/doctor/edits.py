@@ -191,7 +191,7 @@ class _Override:
         return health_check_for(self._session, subject, replicas[0], replaces) if replicas else []
 
     def _subject(self, service: str) -> Subject | None:
-        """Examine a service's container once.  A host before 0.8.0 answers with the ports of all services."""
+        """Examine a service's container once."""
         if service not in self._subjects:
             self._subjects[service] = None
             with suppress(*LOSSES):

@@ -1,16 +1,14 @@
-"""Gets a host's report, and adds what only the client can check, or must check because the host is too old."""
+"""Gets a host's report, and adds what only the client can check."""
 
 from __future__ import annotations
 
 import math
 import time
 from collections.abc import Collection
-from contextlib import suppress
 
 import msgspec
 from msgspec.structs import replace
 
-from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import notify as notify_verbs
@@ -21,7 +19,6 @@ from fleet.troubles._incidents import network_finding_id
 from fleet.troubles.machines import RESTART_HOST
 from fleet.troubles.report import Check, Findings, Problem, Report, some
 from fleet.troubles.trouble import Severity, argosy
-from fleet.version import VERSION
 from transport import ca
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -77,37 +74,9 @@ class Examination:
             self._findings.add(advice.of_context(path, name, start, end, time.time(), end != self._access_ends))
 
     def _ask_host(self) -> None:
-        """Ask a host that knows the verb; during an upgrade, that may be another than the first."""
-        first = self._session
-        try:
-            self._ask(first)
-            return
-        except RemoteError as error:
-            if not _is_too_old(error):
-                raise
-        for endpoint in first.endpoints:
-            with suppress(*_NO_ANSWER):
-                self._ask(ClientSession(first.context, endpoint, first.timeout))
-                return
-        self._ask_old_host()
-
-    def _ask(self, session: ClientSession) -> None:
-        report = msgspec.convert(session.try_call(trouble_verbs.DOCTOR()), Report)
-        self._session, self._cluster, self._access_ends = session, report.cluster, report.access_ends
+        report = msgspec.convert(self._session.try_call(trouble_verbs.DOCTOR()), Report)
+        self._cluster, self._access_ends = report.cluster, report.access_ends
         self._findings.add_report(report)
-
-    def _ask_old_host(self) -> None:
-        """Check what its status tells."""
-        status, version = (self._session.try_call(verb()) for verb in (cluster_verbs.STATUS, cluster_verbs.VERSION))
-        self._cluster, members = status["name"], status["members"]
-        voting = [member for member in members if member["role"] != "learner"]
-        silent = [member["name"] for member in voting if member["state"] == "unreachable"]
-        standby = [member["name"] for member in members if member["role"] == "learner"]
-        voters = advice.Voters(status["quorum_margin"], [member["name"] for member in voting], silent, [], standby)
-        self._findings.made(Check.QUORUM, advice.of_quorum(voters))
-        self._findings.add(advice.of_authority(status.get("authority_end", 0.0), status["leader"], time.time()))
-        self._findings.add([advice.older_cluster(version["version"], VERSION)])
-        self._findings.skip_rest(f"the hosts that answer have Argosy {version['version']}")
 
     def _check_entrances(self) -> None:
         try:
@@ -115,8 +84,7 @@ class Examination:
                 return  # the host's report says so
             problems, silent = entrances.probe(self._session)
         except _NO_ANSWER as error:
-            if not _is_too_old(error):
-                self._findings.skip(Check.NETWORK, str(error))
+            self._findings.skip(Check.NETWORK, str(error))
             return
         self._findings.add(problems)
         for host, note in visitors.notes(self._session, sites.look_up).items():
@@ -135,8 +103,7 @@ class Examination:
                 return
             targets = self._session.try_call(notify_verbs.LIST())
         except _NO_ANSWER as error:
-            if not _is_too_old(error):
-                findings.skip(check, str(error))
+            findings.skip(check, str(error))
             return
         findings.made(check, (advice.failing_target(one["name"], one["error"]) for one in targets if one["error"]))
         if untried := [one["name"] for one in targets if one["state"] == "untried"]:
@@ -157,8 +124,7 @@ class Examination:
                 return
             rows = self._session.try_call(network_verbs.CHECK())
         except _NO_ANSWER as error:
-            if not _is_too_old(error):
-                findings.skip(check, str(error))
+            findings.skip(check, str(error))
             return
         lost = {row["machine"] for row in states if row["state"] == "lost"}
         failed = [row for row in rows if row["result"] == Result.FAILED and row["machine"] not in lost]
@@ -169,10 +135,6 @@ class Examination:
                 skipped.setdefault(row["detail"], set()).add(row["machine"])
         for why, machines in skipped.items():
             findings.skip(check, f"{some(machines)}: {why}" if any(machines) else why)
-
-
-def _is_too_old(error: Exception) -> bool:
-    return isinstance(error, RemoteError) and is_unknown_verb(error)
 
 
 def _unreachable(endpoints: list[str], error: Exception) -> Problem:

@@ -15,9 +15,7 @@ from fleet.sizes import format_size
 from fleet.unitfile import names, pins
 from fleet.unitfile.files import FILE_VERSION_KEY, FILES_MAX
 from fleet.unitfile.syntax import Problem, UnitFileError
-from fleet.version import ENCRYPTS_FILES, refusal
 
-from ..machine_versions import machines_lacking
 from ..session import USAGE, ClientSession, die, warn
 from .parts import with_lines
 from .sources import leaving_links, packed, read_source
@@ -36,8 +34,6 @@ def ship_files(
     """
     shipment = Shipment(application)
     pinned = shipment.read(files)
-    for warning in shipment.exposures(session):
-        warn(warning)
     if not dry_run:
         shipment.send(session)
     return pinned
@@ -53,7 +49,7 @@ class Shipment:
         self._digests: dict[tuple[Path, bool], str] = {}
         self._archives: dict[str, bytes] = {}  # by digest
         self._wanted: dict[tuple[str, str], None] = {}  # owners and digests
-        self._private: dict[Path, tuple[str, sync.Paths]] = {}  # by source: its digest, and what is private in it
+        self._private: set[str] = set()  # digests
 
     def read(self, files: list[UnitFile]) -> list[UnitFile]:
         """Add all files, and print the warnings; exits if a source cannot be read."""
@@ -98,8 +94,8 @@ class Shipment:
             data = packed(entries)
             digest = self._digests[path, is_synced] = archive.digest_of(len(data), _hashes(data))
             self._archives[digest] = data
-            if (private := self.synced[path].private if is_synced else private).count:
-                self._private[path] = digest, private
+            if (self.synced[path].private if is_synced else private).count:
+                self._private.add(digest)
             if sum(map(len, self._archives.values())) > COMMAND_BYTES_MAX:
                 raise ValueError(f"shipped_bytes_max: one command ships at most {format_size(COMMAND_BYTES_MAX)}")
             if links := leaving_links(entries):
@@ -113,19 +109,9 @@ class Shipment:
             self.notes += [f"{path}: {warning}" for warning in folder.warnings()]
         return [archive.Entry(b"", archive.Kind.FILE, sync.pack(folder.tree))]
 
-    def exposures(self, session: ClientSession) -> list[str]:
-        """Warnings about the private files, if the cluster cannot encrypt them yet."""
-        older = machines_lacking(session, ENCRYPTS_FILES) if self._private else []
-        return [
-            f"{path} has private content ({private}), which snapshots will have in the clear: "
-            f"{refusal(ENCRYPTS_FILES, older)}, and repeat this command"
-            for path, (_, private) in self._private.items()
-            if older
-        ]
-
     def send(self, session: ClientSession) -> None:
         """Store the pieces that the cluster lacks; exits on an error."""
-        private = {digest for digest, _ in self._private.values()}
+        private = self._private
         for owner, digest in self._wanted:
             public = (
                 [one for whose, one in self._wanted if whose == owner and one not in private]

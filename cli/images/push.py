@@ -89,7 +89,7 @@ def _read(session: ClientSession, source: str, name: str, shows_progress: bool) 
 
 
 def _known_sizes(session: ClientSession, name: str, layers: list[str]) -> dict[str, int] | None:
-    """The sizes of those layers that the cluster has; None if the host is too old to tell, or fails to."""
+    """The sizes of those layers that the cluster has; None if the host fails to tell."""
     try:
         return session.try_fetch(image_verbs.LAYERS.query(name, layers))
     except RemoteError, ClientTimeout, UnreachableError:

@@ -279,7 +279,7 @@ def problems(found: Sequence[tuple[str, str]]) -> list[str]:
 
 
 def machine_problems(rows: Iterable[Mapping[str, Any]]) -> list[str]:
-    """Like :func:`problems`, for the rows of ``machine list``; an older host leaves them out."""
+    """Like :func:`problems`, for the rows of ``machine list``."""
     return problems([(row["name"], text) for row in rows for text in row.get("problems", ())])
 
 

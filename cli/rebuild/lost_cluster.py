@@ -97,8 +97,7 @@ class LostCluster:
         snapshots: list[Snapshot] = []
         last_id = ""
         while True:
-            answer = self._session.fetch(verbs.LIST.query(repository, credentials, last_id), REPOSITORY_S)
-            page = [found for found in answer if found.id > last_id]  # an older host sends all of them each time
+            page = self._session.fetch(verbs.LIST.query(repository, credentials, last_id), REPOSITORY_S)
             snapshots += page
             if not listing_pages.is_full(page):
                 return sorted(snapshots, key=lambda found: (found.time, found.volume))

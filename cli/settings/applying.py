@@ -19,11 +19,9 @@ from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.settings import PendingSetting, SettingsPlan, SettingsStep
 from fleet.apps.rehearsals.records import Purpose
 from fleet.settings.model import Settings
-from fleet.version import APPLIES_SETTINGS, refusal
 
 from ..apps import progress, rehearsals
 from ..apps._interruptions import state_release
-from ..machine_versions import machines_lacking
 from ..output import volume_progress
 from ..output.show import PROBLEMS_SHOWN, cell
 from ..session import FAILED, USAGE, ClientSession, die, warn
@@ -38,10 +36,6 @@ def _fetch[Answer](session: ClientSession, query: Query[Answer]) -> Answer:
         return session.fetch(query, max(session.timeout, _STEP_S))
     except msgspec.ValidationError as error:
         die(f"the cluster has a setting that this client does not know ({error}); upgrade the client", FAILED)
-    except SystemExit as ended:
-        if ended.code == USAGE and (older := machines_lacking(session, APPLIES_SETTINGS)):
-            warn(refusal(APPLIES_SETTINGS, older))
-        raise
 
 
 def export_settings(session: ClientSession) -> Settings:

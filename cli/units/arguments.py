@@ -32,7 +32,7 @@ def resolve(arguments: Iterable[str]) -> list[NamedUnit]:
     try:
         for text in arguments:
             if "/" not in text:
-                names.expand(text)  # hosts before 0.3.0 take a miswritten range for a name
+                names.expand(text)  # refuses a miswritten range
                 found.append(NamedUnit(text))
             else:
                 found += map(_from_path, [text] if os.path.isfile(text) else names.expand(text))

@@ -1,7 +1,4 @@
-"""Reads the logs of units from a cluster page by page, and merges them by time.
-
-Hosts of version 0.2.0 give no notices, do not search for earlier machines, and read the journal only from its end.
-"""
+"""Reads the logs of units from a cluster page by page, and merges them by time."""
 
 from __future__ import annotations
 
@@ -23,18 +20,15 @@ from fleet.workloads import LogFilter
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import FAILED, ClientSession, die, warn
+from ..session import ClientSession, warn
 
 #: The position before the first line of every log.
 START = "0:0"
-#: The position of a host of version 0.2.0 in a file without lines, from which it would start again.
-_EMPTY_FILE = ":0"
 #: How often a page is asked for before its machine is given up, and the seconds in between: a host may be restarting.
 TRIES = 15
 AGAIN_S = 1.0
-#: The last lines that are asked of a host which cannot read its journal from the start: the most that it may
-#: return, then fewer if they do not fit into one answer.
-LAST_LINES = (100_000, 20_000, 2000, 200)
+#: The last lines that are asked of a followed log which could not be read at the beginning.
+LAST_LINES = 200
 
 
 class Line(NamedTuple):
@@ -67,7 +61,7 @@ class _Page(msgspec.Struct):
 class _Answer(msgspec.Struct):
     streams: list[_Page]
     notices: list[str] = []
-    time: float | None = None  # None: the host has version 0.2.0
+    time: float = 0.0
 
 
 class LogReader:
@@ -84,7 +78,7 @@ class LogReader:
         self._search = LogsArguments(
             notices=True, app=app, until=wanted.until, grep=wanted.pattern, ignore_case=wanted.ignore_case
         )
-        self._positions: dict[str, str] = {}  # by source; empty: a host of version 0.2.0 has no line yet
+        self._positions: dict[str, str] = {}  # by source; empty: it has not been read yet
         self._failing: set[str] = set()
         self._given_up: set[str] = set()  # machines
         self._reported: dict[str, list[str]] = {}  # of the last page of each source
@@ -100,10 +94,7 @@ class LogReader:
         command = replace(
             search, units=sources.units, machine=sources.machine, earlier=bool(search.until or search.grep)
         )
-        # without a line, a journal of 0.2.0 has no position
         answer = self._begin(unit_verbs.LOGS.of(replace(command, lines=count or 1)))
-        if answer.time is None and search.until:
-            warn("lines may be missing: the host that answers has version 0.2.0; use --until with --since or --all")
         pages = answer.streams
         for page in pages:
             self._report(page if count else replace(page, notices=[]))
@@ -113,8 +104,6 @@ class LogReader:
         """All lines since a Unix time that are kept now, also on machines that the units have left."""
         self._since = since
         answer = self._begin(unit_verbs.LOGS.of(replace(self._sources, lines=1, earlier=True)))
-        if answer.time is None and not self._sources.machine:
-            warn("the host that answers has version 0.2.0 and does not search earlier machines; use --machine")
         return _merged(self._whole(end, is_followed) for end in answer.streams)
 
     def news(self, retry: bool) -> Iterator[Line]:
@@ -154,11 +143,9 @@ class LogReader:
 
     def _begin(self, command: Command) -> _Answer:
         answer = self._ask(command)
-        if answer.time is None and (self._search.grep or self._search.app):
-            die("the host that answers has version 0.2.0, which knows neither --grep nor --app", FAILED)
         for notice in answer.notices:
             warn(notice)
-        self._began = answer.time or 0.0
+        self._began = answer.time
         self._positions = {page.source: page.position for page in answer.streams}
         self.has_several = len(answer.streams) > 1
         return answer
@@ -185,13 +172,9 @@ class LogReader:
         while True:
             page = self._page_after(end.source, position, until)
             self._report(page)
-            if page.position == START and end.position.startswith("journal:") and not (page.error or page.notices):
-                page = self._last_of(end.source)
-                self._report(page)
-                position = page.position
             self._positions[end.source] = page.position if page.position != START else end.position
             yield from page.lines(self._since, until)
-            if page.error or page.position in (position, _EMPTY_FILE):
+            if page.error or page.position == position:
                 return
             # a notice after the first page may mean that the last line was rotated away
             may_end = may_end or any(row in page.rows for row in end.rows) or (bool(page.notices) and position != START)
@@ -212,20 +195,10 @@ class LogReader:
         return page
 
     def _last_of(self, source: str) -> _Page:
-        """As many of the last lines as a host gives in one answer."""
-
-        def tail(lines: int) -> Command:
-            return unit_verbs.LOGS.of(replace(self._search, after={source: ""}, since=self._since, lines=lines))
-
-        for count in LAST_LINES[:-1] if source not in self._failing else ():
-            answer = self._try(tail(count))
-            if answer is not None and not (page := answer.streams[0]).error:
-                break
-        else:
-            count = LAST_LINES[-1]
-            (page,) = self._ask(tail(count)).streams
-        if len(page.rows) == count:
-            page.notices = [f"the machine has version 0.2.0, and gives only the last {count} lines"]
+        command = unit_verbs.LOGS.of(replace(self._search, after={source: ""}, since=self._since, lines=LAST_LINES))
+        (page,) = self._ask(command).streams
+        if len(page.rows) == LAST_LINES:
+            page.notices = [f"lines before the last {LAST_LINES} may be missing"]
         return page
 
 

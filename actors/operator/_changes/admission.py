@@ -16,7 +16,6 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals.records import CANDIDATES, REHEARSALS, Outcome
 from fleet.conflicts import Claim, Conflict, Kind, Request
 from fleet.records import ROLLOUTS, UNITS, VOLUME_OPERATIONS, RolloutRecord, key_of
-from fleet.version import REPAIRS_RELEASES
 
 from ...leader.scheduling import inventory
 from .._state.app_records import find_app, rehearsals_of, unchanged
@@ -116,8 +115,7 @@ def _releases(fleet: FleetMirror, request: Request, guards: list[Compare]) -> li
     for name in request.applications:
         guards.append(unchanged(fleet, APPS, name))
         if (app := fleet.find(AppRecord, APPS, name)) is not None:
-            outdated = fleet.lacking(REPAIRS_RELEASES) if app.deployment is not None else []
-            found += [claims.of_partial_rollback(name, app), claims.of_release(name, app, outdated)]
+            found += [claims.of_partial_rollback(name, app), claims.of_release(name, app)]
             found.append(claims.of_failed_migration(name, app))
     return [claim for claim in found if claim is not None]
 
@@ -143,7 +141,7 @@ def _rollouts(fleet: FleetMirror, request: Request, guards: list[Compare]) -> li
     for unit in request.units:
         rollout = fleet.find(RolloutRecord, ROLLOUTS, unit)
         if rollout is not None and not rollout.phase.is_over and not _is_of_destroyed_unit(fleet, unit):
-            found.append(claims.of_rollout(unit, rollout, can_repair=not fleet.lacking(REPAIRS_RELEASES)))
+            found.append(claims.of_rollout(unit, rollout))
     return [claim for claim in found if claim is not None]
 
 

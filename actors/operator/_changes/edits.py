@@ -16,7 +16,6 @@ from fleet.unitfile import first_versions, limits, names, parser, readings, synt
 from fleet.unitfile.dialect import Dialect, dialect_of
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.timer import TimerSpec
-from fleet.version import KNOWS_DIALECTS, OUTLASTS_STALLS
 from fleet.volumes import partitions, usage
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -88,9 +87,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
     fleet = call.fleet
     pace = Pace(call.actor)
     has_systemd = fleet.has_systemd()
-    older = fleet.lacking(KNOWS_DIALECTS)
     outdated = fleet.outdated_machines()
-    may_outlast = not fleet.lacking(OUTLASTS_STALLS)
     replicated = {name_in(REPLICATED, key) for key in fleet.items(REPLICATED)}
     problems: list[syntax.Problem] = []
     checked = CheckedFiles({}, {}, {}, [])
@@ -103,9 +100,9 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
             await pace.spend(len(content))
             first_versions.require(unit, content, outdated)
             stored = fleet.unit(unit)
-            content, about_dialect = readings.to_store(unit, content, older, stored.content if stored else "")
+            content, about_dialect = readings.to_store(unit, content, stored=stored.content if stored else "")
             checked.warnings.extend(about_dialect)
-            content = partitions.to_store(unit, content, stored.content if stored else "", replicated, may_outlast)
+            content = partitions.to_store(unit, content, stored.content if stored else "", replicated)
             await pace.spend(2 * len(content))
             if is_timer(unit):
                 checked.timers[unit] = parser.load_timer(unit, content)

@@ -10,7 +10,6 @@ from fleet.apps import path_volumes
 from fleet.apps.adoption import Survey
 from fleet.unitfile.container.devices import engine_problem
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import GUARDS_DATA, NESTS_PATHS, is_older
 from fleet.volumes import host_paths
 from kernel.errors import Failed
 from kernel.findings import Finding, Findings, Question
@@ -27,7 +26,6 @@ async def check_inner_paths(call: Call, specs: Collection[UnitSpec], volume: str
     inner = path_volumes.inner_paths(specs, volume)
     if not inner:
         return {}
-    call.fleet.require(NESTS_PATHS)
     path = host_paths.path_of(volume)
     record = call.fleet.machines()[machine]
     problem = f"{path} on {record.name} cannot become a volume"
@@ -51,8 +49,7 @@ async def survey_machines(
     machines = {machine: record for machine, record in fleet.machines().items() if record.engine}
     if among is not None:
         machines = {machine: record for machine, record in machines.items() if machine in among}
-    older = {machine for machine, record in machines.items() if is_older(record.argosy, GUARDS_DATA)}
-    asked = [machine for machine in machines if machine not in older and fleet.is_alive(machine)]
+    asked = [machine for machine in machines if fleet.is_alive(machine)]
     command = volume_verbs.SEARCH_HERE(question)
     replies = await call.on_all([(machine, command) for machine in asked], seconds)
     answers = {
@@ -60,10 +57,9 @@ async def survey_machines(
         for machine, reply in zip(asked, replies, strict=True)
         if not isinstance(reply, BaseException) and fleet.is_alive(machine)
     }
-    silent = machines.keys() - answers.keys() - older
+    silent = machines.keys() - answers.keys()
     return Survey(
         answers,
         sorted(machines[machine].name for machine in silent),
-        sorted(machines[machine].name for machine in older),
-        sorted(record.name for record in fleet.machines().values() if not record.engine),
+        without_engine=sorted(record.name for record in fleet.machines().values() if not record.engine),
     )

@@ -14,7 +14,6 @@ from fleet.storage.volumes import REPLICATED
 from fleet.troubles.report import some
 from fleet.unitfile import limits, names, parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import CONVERTS_PATHS
 from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 
@@ -68,7 +67,6 @@ def adopted_paths(call: Call, application: str, given: Collection[str]) -> set[s
         return paths
     if call.keeps_rights:
         raise Forbidden("only administrators can turn a host path into a volume")
-    call.fleet.require(CONVERTS_PATHS)
     for path in sorted(paths):
         refusal = host_paths.refusal(application, path)
         if refusal:

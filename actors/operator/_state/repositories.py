@@ -10,8 +10,7 @@ from fleet.apps.data_jobs import WHOLE_CLUSTER
 from fleet.backups import tasks
 from fleet.backups import volume_backups as backups
 from fleet.programs import RESTIC
-from fleet.records import MACHINES, UNITS, MachineRecord, key_of, name_in
-from fleet.version import OPERATES_VOLUMES, is_older
+from fleet.records import UNITS, key_of, name_in
 from fleet.volumes import usage
 from kernel._defects import report_if_defect
 from kernel.backups import ListingProgress, Repository, Snapshot
@@ -45,7 +44,7 @@ async def sample_on(
 
 
 async def identify_on(call: Call, machine: str, repository: Repository) -> str:
-    """Have a machine open a repository, and return its id, which is empty if the machine is too old to tell."""
+    """Have a machine open a repository, and return its id."""
     with _waiting_for(call, machine) as workers:
         return await workers.identify(machine, repository)
 
@@ -96,12 +95,6 @@ def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
     return address
 
 
-def is_too_old(fleet: FleetMirror, machine: str) -> bool:
-    """Return whether a machine runs a version that has no worker for volumes."""
-    record = fleet.find(MachineRecord, MACHINES, machine)
-    return record is not None and is_older(record.argosy, OPERATES_VOLUMES)
-
-
 def _has_old_restic(fleet: FleetMirror) -> bool:
     """Return whether some machine's restic is too old, so that a new repository must have the first format."""
     installed = (
@@ -125,8 +118,6 @@ async def sample_ids(call: Call, machine: str, address: str, create: bool = Fals
     repository = await open_repository(call.actor, address)
     if create and _has_old_restic(call.fleet):
         repository = Repository(repository.address, repository.variables | {backups.FIRST_FORMAT: "1"})
-    if through and is_too_old(call.fleet, through):
-        through = ""
     return await sample_on(call, machine, repository, create, through)
 
 

@@ -10,20 +10,11 @@ from fleet.files.records import ARCHIVES, UNIT_BYTES_MAX, ArchiveRecord, owner_o
 from fleet.records import SECRETS, key_of
 from fleet.sizes import format_size
 from fleet.unitfile import pins
-from fleet.version import SHIPS_FILES, refusal
 from kernel.errors import BadRequest, Failed
 
 from ...pace import Pace
 from ..access import Forbidden
 from ..call import Call
-
-
-async def refuse_older_machines(call: Call, what: str) -> None:
-    """Raise :class:`Failed` while a machine has a version that knows neither shipped files nor versions of secrets."""
-    await call.fleet.wait_until_ready()
-    older = call.fleet.lacking(SHIPS_FILES)
-    if older:
-        raise Failed(f"{what}: {refusal(SHIPS_FILES, older)}")
 
 
 def missing_pieces(store: Store, version: str, record: ArchiveRecord) -> list[int]:
@@ -42,8 +33,7 @@ async def check_versions(call: Call, texts: Mapping[str, str], is_plan: bool) ->
         await pace.spend(len(text))
         if found.unshipped:
             raise BadRequest(
-                f"{unit}: the content of File={found.unshipped[0]} was not sent; "
-                f"submit the unit with the command line of version {SHIPS_FILES} or later"
+                f"{unit}: the content of File={found.unshipped[0]} was not sent; submit the unit with the command line"
             )
         if call.keeps_rights and not is_plan:
             _check_own(call, unit, found)

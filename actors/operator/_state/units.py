@@ -30,8 +30,8 @@ async def unit_names(call: Call, texts: list[str], verb: str = "", *, paths: boo
     """The full names of units that a command names; ranges are expanded.
 
     With a ``verb`` a template with replicas stands for its instances: for all desired ones
-    in a ``start``, else for those that exist.  ``paths``: the path of a unit file names its unit, as
-    clients before 0.3.0 expect; not for commands that destroy, because a host cannot see whether the file exists.
+    in a ``start``, else for those that exist.  ``paths``: the path of a unit file names its unit;
+    not for commands that destroy, because a host cannot see whether the file exists.
     """
     parse = names.parse_name_or_path if paths else names.parse_name
     fleet = call.fleet

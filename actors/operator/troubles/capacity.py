@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from fleet.cluster.failure_domains import Domain
@@ -65,15 +65,15 @@ class CapacityCheck:
             result.judged = set(self._services)
         return result
 
-    async def without(self, domain: Domain, facts: Facts = _ONLY_ROOM, older: Sequence[str] = ()) -> list[Obstacle]:
-        """Judge the loss of a whole site or provider. ``older`` names the voters that never release the brake."""
+    async def without(self, domain: Domain, facts: Facts = _ONLY_ROOM) -> list[Obstacle]:
+        """Judge the loss of a whole site or provider."""
         state = self._state
         waiting = self._services.keys() - state.where.keys()
         if len(waiting) + sum(len(state.on.get(machine, ())) for machine in domain.machines) > _MOVED_MAX:
             return obstacles(facts, domain) + unchecked(f"{domain} runs more than {_MOVED_MAX:,} units").obstacles
         with Trial(state) as trial:
             await self._play(trial.place(state.units[unit] for unit in waiting))
-            return await self._play(judge(facts._replace(room=Room(state, self._services, older)), domain))
+            return await self._play(judge(facts._replace(room=Room(state, self._services)), domain))
 
     async def _play(self, steps: Iterator[Obstacle | None]) -> list[Obstacle]:
         found = []

@@ -24,7 +24,6 @@ from fleet.troubles.report import Check, Findings, Problem
 from fleet.troubles.trouble import argosy
 from fleet.unitfile.container.mounts import PATH_VOLUME
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import KNOWS_SITES
 
 from ...pace import Pace
 from ..call import Call
@@ -48,8 +47,6 @@ async def measure_here(call: Call, args: RoundTripArguments) -> dict[str, float]
 async def check_sites(call: Call, findings: Findings, silent: set[str]) -> None:
     """Check that the labels match the round trips, and that services use the sites. ``silent`` machines are skipped."""
     fleet = call.fleet
-    if fleet.lacking(KNOWS_SITES):
-        return
     pace = Pace(call.actor)
     sites: dict[str, dict[str, str]] = {}
     for machine, record in sorted(fleet.machines().items(), key=lambda pair: pair[1].name):

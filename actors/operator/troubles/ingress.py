@@ -118,7 +118,7 @@ async def _ask_ingresses(call: Call) -> _Seen:
             for route, count in msgspec.convert(counts, dict[str, int]).items():
                 if not count:
                     seen.unconnected.setdefault(route, []).append(call.fleet.machine_name(machine))
-        with suppress(msgspec.ValidationError):  # It has not answered, or is older than 0.7.0.
+        with suppress(msgspec.ValidationError):  # It has not answered.
             for route, answers in msgspec.convert(history, ingress_verbs.RouteAnswers).routes.items():
                 seen.answers.setdefault(route, []).append(answers)
         await call.actor.sleep(0)

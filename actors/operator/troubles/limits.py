@@ -182,7 +182,7 @@ _ADDRESSES = Limit(
     "addresses for Compose containers",
     ADDRESSES_MAX * MACHINE_SUBNETS_MAX,
     "further containers wait for a machine, also after a failover",
-    "Add machines. Each has only 126 until all run Argosy 0.11.0, and takes no more once the range is full",
+    "Add machines. A machine takes no more once the range is full",
     ("machine", "list"),
 )
 _SUBNETS = Limit(

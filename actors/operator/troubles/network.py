@@ -85,11 +85,11 @@ class Network:
         untold = [machine for machine, one in self._probes.items() if one.answers and one.clock is None]
         left = self._known.keys() - self._probes.keys() - self._lost
         gaps = (
-            (Check.NETWORK, self._names(self._mute), "did not probe the other voters, which needs version 0.3.0"),
+            (Check.NETWORK, self._names(self._mute), "did not probe the other voters"),
             (Check.NETWORK, self._names(self._lost), "lost"),
             (Check.NETWORK, self._names(left), f"each run probes at most {PROBED_MAX} machines"),
             (Check.CLOCKS, self._names(self._lost | self.silent()), "no answer"),
-            (Check.CLOCKS, self._names(untold), "did not report the time, which needs version 0.3.0"),
+            (Check.CLOCKS, self._names(untold), "did not report the time"),
             (Check.CLOCKS, coarse, "the round-trip time is too long for an accurate measurement"),
             (
                 Check.CLOCKS,

@@ -29,7 +29,6 @@ from fleet.troubles.report import Problem
 from fleet.unitfile import parser
 from fleet.unitfile.container.section import ContainerSpec
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import BACKS_UP_APPLICATIONS
 from fleet.volumes.usage import Volumes
 
 from ...pace import Pace
@@ -237,9 +236,8 @@ async def without_backup(call: Call, services: Services) -> tuple[list[Problem],
             apps[volume] = _app_using(fleet, volume, copy)
         await pace.spend(len(item.value))
     problems = []
-    is_upgraded = not fleet.lacking(BACKS_UP_APPLICATIONS)
     for volume, machines in sorted(homes.items()):
-        app = apps[volume] if is_upgraded else ""
+        app = apps[volume]
         if len(machines) == 1 and tasks.backup_unit(app) not in services.scheduled:
             if app and ".path-" in volume and volume in storage.path_volumes(await stored_specs(call, app)):
                 problems.append(host_paths.no_backup(volume, machines[0], app))

@@ -22,7 +22,7 @@ PROBE_S = (2 + ROUNDS) * ANSWER_S + AGAIN_S
 
 
 class Probe(NamedTuple):
-    """What is known of one host; one of an earlier version answers, but does not tell its time."""
+    """What is known of one host."""
 
     answers: bool
     clock: Reading | None = None

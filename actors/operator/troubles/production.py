@@ -16,7 +16,6 @@ from fleet.records import SECRETS, UPDATES, UpdateStatus, key_of, name_in
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import _engine_settings, production
 from fleet.troubles.report import PROBLEMS_MAX, Problem
-from fleet.version import BACKS_UP_ITSELF, REPORTS_OUTAGES
 
 from .._state.app_records import rehearsals_of
 from .._state.app_services import stored_specs
@@ -42,11 +41,11 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
     if not applications:
         return found
     saved = [name for name in applications if backup_unit(name) in services.scheduled]
-    if not is_scheduled(services.scheduled) and not fleet.lacking(BACKS_UP_ITSELF):
+    if not is_scheduled(services.scheduled):
         found.append(production.no_cluster_backup(_repository(call, saved)))
     if REPORTED not in present:
         found.append(production.NO_TARGET)
-    if HEARTBEAT not in present and not fleet.lacking(REPORTS_OUTAGES):
+    if HEARTBEAT not in present:
         found.append(production.NO_HEARTBEAT)
     await call.actor.sleep(0)  # The checks above have read all machines, and so does the next.
     found += _without_updates(call)

@@ -31,7 +31,6 @@ from fleet.troubles.equipment import NO_EQUIPMENT
 from fleet.troubles.survival import DomainSurvival, Obstacle, ObstacleKind, Survival
 from fleet.troubles.trouble import argosy
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import RELEASES_BRAKE
 
 from ...pace import Pace
 from ...storage.access import cluster_of, status_of
@@ -176,7 +175,7 @@ class _Check:
         else:
             async with self.prospect.placements(call) as state:
                 check = CapacityCheck(self.subject.wanted, state, Pace(call.actor))
-                return await check.without(domain, self.facts, call.fleet.lacking(RELEASES_BRAKE))
+                return await check.without(domain, self.facts)
         return obstacles(self.facts, domain) + unchecked(f"the cluster has more than {excess}").obstacles
 
     def _completed(self, obstacle: Obstacle, domain: Domain) -> Obstacle:

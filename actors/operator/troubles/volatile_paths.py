@@ -9,9 +9,8 @@ from functools import lru_cache, partial
 from fleet.apps.data_jobs import is_task
 from fleet.records import UNITS, VOLUMES, key_of, name_in
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, some
-from fleet.troubles.volatile_paths import Answer, Users, VolatilePaths, may_have_uses, on_old_image, uses_of
+from fleet.troubles.volatile_paths import Answer, Users, VolatilePaths, may_have_uses, uses_of
 from fleet.unitfile import limits, parser
-from fleet.version import DESCRIBES_SYSTEM, is_older
 
 from ...pace import Pace
 from ...replica.window import scan_samples
@@ -19,7 +18,6 @@ from ...stored_units import unit_record
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..verbs import volatility as verbs
-from .image_machines import boots_image
 
 #: Seconds for reading unit files, and for the machines to answer.
 _READ_S = 5.0
@@ -93,7 +91,7 @@ async def _search(
     answers = await _ask(call, wanted) if wanted else []
     if silent := wanted.keys() - {answer.machine for answer in answers}:
         names = some(map(call.fleet.machine_name, silent))
-        gaps.append(f"{names}: not searched for data in memory, which needs an answer from version 0.8.0 or later")
+        gaps.append(f"{names}: not searched for data in memory, for lack of an answer")
     return VolatilePaths(users.volatile(answers), gaps)
 
 
@@ -116,15 +114,10 @@ def _machines_of(fleet: FleetMirror, unit: str, content: str, candidates: Collec
 
 async def _ask(call: Call, wanted: Mapping[str, list[str]]) -> list[Answer]:
     records = {machine: record for machine, record in call.fleet.machines().items() if machine in wanted}
-    older = {machine for machine, record in records.items() if is_older(record.argosy, DESCRIBES_SYSTEM)}
-    answers = [
-        Answer(machine, records[machine].name, frozenset(on_old_image(wanted[machine])), is_presumed=True)
-        for machine in older
-        if boots_image(call.fleet, machine)
-    ]
-    asked = [machine for machine in records if machine not in older and call.fleet.is_alive(machine)]
+    asked = [machine for machine in records if call.fleet.is_alive(machine)]
     replies = await call.on_all([(machine, verbs.EXAMINE_HERE(wanted[machine])) for machine in asked], _ANSWER_S)
-    for machine, reply in zip(asked, replies, strict=True):
-        if isinstance(reply, list):
-            answers.append(Answer(machine, records[machine].name, frozenset(map(str, reply))))
-    return answers
+    return [
+        Answer(machine, records[machine].name, frozenset(map(str, reply)))
+        for machine, reply in zip(asked, replies, strict=True)
+        if isinstance(reply, list)
+    ]

@@ -43,7 +43,7 @@ class Found(Struct, frozen=True):
     deployed: list[str] = []
     #: The services of all of these, and of their previews.
     services: list[str] = []
-    #: More about the applications in ``deployed``. Hosts before 0.11.0 omit this, and the next field.
+    #: More about the applications in ``deployed``.
     relatives: list[Relative] = []
     #: Whether the name is that of an application which has never had a live release.
     lacks_release: bool = False

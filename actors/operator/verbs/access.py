@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Any
+from typing import Any
 
 from msgspec import Struct
 
-from fleet.version import HAS_PREVIEWS, Since
 from kernel.errors import BadRequest
 
 from ..arguments import Arguments
@@ -39,7 +38,7 @@ class GrantArguments(NameArguments, frozen=True, kw_only=True):
     units: list[str] = []
     request: bytes | None = None
     applications: list[str] = []  # of an operator
-    previews: Annotated[list[str], Since(HAS_PREVIEWS)] = []  # the applications of which it gets only the previews
+    previews: list[str] = []  # the applications of which it gets only the previews
 
 
 class AuditLogArguments(Arguments, frozen=True):

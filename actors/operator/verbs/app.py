@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -12,7 +12,6 @@ from fleet.causes import Cause
 from fleet.figures.values import RequestFigures
 from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
-from fleet.version import DEPLOYS_TO_CLONES, HAS_MAINTENANCE, JUDGES_REPLACEMENTS, Since
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Deferred, Verb, optional
@@ -39,15 +38,15 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     #: Choices by kind and subject.  A release that lacks any other choice of the live one is refused.
     dropped_choices: tuple[tuple[str, str], ...] = ()
     #: The deployment fails unless ``name`` is a clone.
-    is_clone: Annotated[bool, Since(DEPLOYS_TO_CLONES)] = False
+    is_clone: bool = False
     #: The release opens a maintenance window, and stops the services that depend on its jobs.
-    maintenance: Annotated[bool, Since(HAS_MAINTENANCE)] = False
+    maintenance: bool = False
     #: The release that the files were derived from.  The deployment fails unless that is still the live one.
     based_on: int = 0
-    #: It is only recorded, so a host before 0.7.0 may ignore it.
+    #: It is only recorded.
     provenance: Provenance | None = None
     #: The release stops a service even if that leaves data behind, or may be unable to start again.
-    ignore_obstacles: Annotated[bool, Since(JUDGES_REPLACEMENTS)] = False
+    ignore_obstacles: bool = False
 
 
 class DeployArguments(_DeployKeywords, frozen=True):
@@ -327,7 +326,7 @@ class AppPlan(Struct, frozen=True):
     snapshots: tuple[str, ...] = ()
     #: whether it would survive the loss of any one machine; only ``app.plan`` judges that
     survival: Survival | None = None
-    #: The changes in the terms of the project's files.  It is None from a host before 0.7.0.
+    #: The changes in the terms of the project's files.
     summary: list[ServiceChange] | None = None
     #: The digests of the notes that also held for the live release.
     known_notes: list[str] = []
@@ -348,7 +347,7 @@ class Removed(Struct):
     deleted_secrets: list[str]
     ended_backups: dict[str, str] = {}  # the repository of each destroyed service; without passwords
     remembered: list[str] = []  # the kind and subject of each choice that the next deployment makes again
-    forgotten: list[str] = []  # those that the cluster cannot remember yet
+    forgotten: list[str] = []  # always empty; a key of ``app remove --json``
     kept_secrets: list[str] = []
 
 
@@ -389,5 +388,4 @@ MAINTENANCE = Verb("app.maintenance", MaintenanceArguments).answering(Maintenanc
 KEEP = Verb("app.keep", KeepArguments).answering(type(None))
 ORDER = Verb("app.order", OrderArguments).answering(type(None))
 DEPLOYED = Verb("app.deployed", DeployedArguments).answering(_deployed)
-DEPLOYED_SINCE = "0.5.0"
 FAILURE_LOG = Verb("app.failure-log", AppArguments).answering(list[LogStream])

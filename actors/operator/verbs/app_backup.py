@@ -13,7 +13,6 @@ from fleet.backups.jobs import PAUSE_S_MAX
 from fleet.backups.manifest import Inventory
 from fleet.backups.policy import PolicyChange, Takeover
 from fleet.records import StorageChoice
-from fleet.version import EMPTIES_VOLUMES, HAS_BACKUP_POLICIES, Since
 
 from ...blobs.pieces import Position
 from ..arguments import Arguments, UnitArguments
@@ -33,7 +32,7 @@ class BackupArguments(RepositoryArguments, frozen=True):
     every: str = ""
     keep: int | None = None
     max_pause: float | None = None
-    policy: Annotated[PolicyChange, Since(HAS_BACKUP_POLICIES)] = PolicyChange()  # ``keep`` replaces its own
+    policy: PolicyChange = PolicyChange()  # ``keep`` replaces its own
     #: The command fails if its backup would delete an existing one.
     spares_existing: bool = False
     #: A missing repository is created although the cluster has backed up to its address before.
@@ -51,7 +50,7 @@ class RestoreArguments(RepositoryArguments, frozen=True):
     trust: bool = False
     no_keep: bool = False
     old_routes: bool = False
-    in_place: Annotated[bool, Since(EMPTIES_VOLUMES)] = False
+    in_place: bool = False
 
 
 class KeepImagesArguments(RepositoryArguments, frozen=True):

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from fleet.apps.rehearsals.records import Candidate, NewImage, Probe, Purpose, Rehearsals
 from fleet.sessions import PageRequests
-from fleet.version import COMPARES_RELEASES, HAS_MAINTENANCE, Since
 
 from ..arguments import UnitFile
 from ..verb import Deferred, Verb
@@ -36,9 +35,9 @@ class ScheduleArguments(AppArguments, frozen=True):
     tests: tuple[Probe, ...] | None = None
     min_age: float | None = None
     #: Whether an update checks services by comparison with the live release.
-    compares: Annotated[bool | None, Since(COMPARES_RELEASES)] = None
+    compares: bool | None = None
     #: Whether an update is deployed in a maintenance window.
-    maintenance: Annotated[bool | None, Since(HAS_MAINTENANCE)] = None
+    maintenance: bool | None = None
 
 
 class ObstaclesArguments(ScheduleArguments, frozen=True):

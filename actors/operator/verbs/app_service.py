@@ -7,7 +7,6 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from fleet.sessions import Channel, CopyAction, Execute, Port, RunOptions, Text, Texts
-from fleet.version import JUDGES_REPLACEMENTS, Since
 
 from ..arguments import UnitArguments
 from ..verb import Verb
@@ -32,7 +31,7 @@ class ServicesArguments(WaitArguments, frozen=True):
 class RestartArguments(ServicesArguments, frozen=True):
     """With ``stop_first``, no old container runs beside its successor."""
 
-    stop_first: Annotated[bool, Since(JUDGES_REPLACEMENTS)] = False
+    stop_first: bool = False
 
 
 class StopArguments(ServicesArguments, frozen=True):

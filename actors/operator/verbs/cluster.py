@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
-
-from fleet.version import KEEPS_STANDBY, KNOWS_SITES, Since
 
 from ..arguments import Arguments, MachineArguments
 from ..verb import Deferred, Query, Verb
@@ -73,8 +71,8 @@ class VotersArguments(Arguments, frozen=True):
     """``size``: another number of voters.  ``promote``, ``demote``: which of two servers gets or loses a vote."""
 
     size: int | None = None
-    promote: Annotated[str, Since(KEEPS_STANDBY)] = ""
-    demote: Annotated[str, Since(KEEPS_STANDBY)] = ""
+    promote: str = ""
+    demote: str = ""
 
 
 class CostsArguments(Arguments, frozen=True):
@@ -116,7 +114,7 @@ class RebalanceArguments(Arguments, frozen=True):
     apply: bool = False
     per_minute: int = PER_MINUTE
     #: Adapt placement and traffic to the sites, instead of evening out the machines.
-    sites: Annotated[bool, Since(KNOWS_SITES)] = False
+    sites: bool = False
 
 
 class ReleaseBrakeArguments(Arguments, frozen=True):

@@ -156,7 +156,7 @@ class Declared(Struct, frozen=True):
     c_library: str = ""
     has_health_check: bool = False
     is_advancing: bool = False  # the pull of ``pulled_by`` makes progress
-    account: Account | None = None  # of the user that was asked for; hosts before 0.11.0 state none
+    account: Account | None = None  # of the user that was asked for
 
 
 class NamesArguments(Arguments, frozen=True):

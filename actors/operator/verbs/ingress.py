@@ -8,14 +8,13 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.server_errors import Answers
-from fleet.version import EXTENDS_ACME, FACES_INTERNET, STEERS_VISITORS, Since
 
 from ..arguments import Arguments
 from ..verb import Verb
 
 
 class ListArguments(Arguments, frozen=True):
-    """These shorten the answer. A host before 0.7.0 ignores them."""
+    """These shorten the answer."""
 
     with_routes: bool = True
     #: Only the routes that units with this application's prefix claim.
@@ -43,22 +42,22 @@ class EnableArguments(DisableArguments, frozen=True):
     acme: str | None = None
     acme_email: str | None = None
     acme_authority: str | None = None
-    trusted_proxies: Annotated[list[str] | None, Since(FACES_INTERNET)] = None
-    proxy_protocol: Annotated[list[str] | None, Since(FACES_INTERNET)] = None
-    stop_notice_s: Annotated[int | None, Since(FACES_INTERNET)] = None
-    floating_addresses: Annotated[list[str] | None, Since(FACES_INTERNET)] = None
-    floating_command: Annotated[str | None, Since(FACES_INTERNET)] = None
-    floating_secret: Annotated[str | None, Since(FACES_INTERNET)] = None
-    acme_eab_id: Annotated[str | None, Since(EXTENDS_ACME)] = None
-    acme_eab_secret: Annotated[str | None, Since(EXTENDS_ACME)] = None
-    acme_dns: Annotated[str | None, Since(EXTENDS_ACME)] = None
-    acme_dns_secret: Annotated[str | None, Since(EXTENDS_ACME)] = None
-    acme_dns_resolver: Annotated[str | None, Since(EXTENDS_ACME)] = None
-    floating_provider: Annotated[str | None, Since(STEERS_VISITORS)] = None
-    floating_token: Annotated[str | None, Since(STEERS_VISITORS)] = None
-    floating_endpoint: Annotated[str | None, Since(STEERS_VISITORS)] = None
-    floating_take_over: Annotated[bool | None, Since(STEERS_VISITORS)] = None
-    floating_timeout_s: Annotated[int | None, Since(STEERS_VISITORS)] = None
+    trusted_proxies: list[str] | None = None
+    proxy_protocol: list[str] | None = None
+    stop_notice_s: int | None = None
+    floating_addresses: list[str] | None = None
+    floating_command: str | None = None
+    floating_secret: str | None = None
+    acme_eab_id: str | None = None
+    acme_eab_secret: str | None = None
+    acme_dns: str | None = None
+    acme_dns_secret: str | None = None
+    acme_dns_resolver: str | None = None
+    floating_provider: str | None = None
+    floating_token: str | None = None
+    floating_endpoint: str | None = None
+    floating_take_over: bool | None = None
+    floating_timeout_s: int | None = None
     floating_token_secret: str | None = None  # the secret that has the token, instead of ``floating_token``
 
 
@@ -187,7 +186,7 @@ class Listing(Struct):
 
 
 ENABLE = Verb("ingress.enable", EnableArguments).answering(list[ProxyRow])
-#: The same command under a name that older hosts refuse: they would ignore the provider, and use VRRP.
+#: The same command, under the name that clients of 0.11.0 use with a provider.
 ENABLE_WITH_PROVIDER = Verb("ingress.enable-with-provider", EnableArguments).answering(list[ProxyRow])
 DISABLE = Verb("ingress.disable", DisableArguments)
 OUTAGES = Verb("ingress.outages", OutagesArguments).answering(Outages)

@@ -32,4 +32,4 @@ class Logs(Struct):
 
     streams: list[LogStream]
     notices: list[str] = []
-    time: float | None = None  # None from a host before 0.3.0
+    time: float = 0.0  # by the cluster's clock

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 from msgspec import UNSET, Struct, UnsetType
 
 from fleet.figures.values import Disk
 from fleet.records import DistributionState
 from fleet.updates.probes import MachineProbe
-from fleet.version import WEIGHS_EVIDENCE, Since
 
 from ..arguments import Arguments, MachineArguments, PageArguments
 from ..verb import Verb
@@ -56,8 +53,8 @@ class RebootArguments(Arguments, frozen=True):
     machines: list[str] = []
     all: bool = False
     is_automatic: bool = False  # for ``machine.outages``: the question is about reboots that wait for work
-    force: Annotated[bool, Since(WEIGHS_EVIDENCE)] = False  # without the second test
-    for_updates: Annotated[bool, Since(WEIGHS_EVIDENCE)] = False  # begin a round of security updates instead
+    force: bool = False  # without the second test
+    for_updates: bool = False  # begin a round of security updates instead
 
 
 class RoundStatus(Struct):
@@ -119,8 +116,8 @@ class MachineRow(Struct):
     system: str = ""
     last_seen_s: float | None = None  # None: it is lost
     endpoint: str = ""
-    #: A lost machine has those that it reported last.  They are None from a host before 0.3.0.
-    problems: list[str] | None = None
+    #: A lost machine has those that it reported last.
+    problems: list[str] = []
     cannot_write: bool = False
     # None where they were not seen; see :class:`MachineFigures`
     cpu: float | None = None

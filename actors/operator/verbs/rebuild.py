@@ -54,7 +54,7 @@ class SourceArguments(Arguments, frozen=True):
 
 
 class ListArguments(SourceArguments, frozen=True):
-    """``after`` asks for the page that follows this id.  Without it, or before 0.7.0, the answer has all snapshots."""
+    """``after`` asks for the page that follows this id.  Without it, the answer has all snapshots."""
 
     after: str | None = None
 

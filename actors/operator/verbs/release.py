@@ -54,7 +54,7 @@ class ReleaseRolloutArguments(ChannelArguments, frozen=True, kw_only=True):
 
     version: str
     plan: dict[str, Any] = {}
-    #: Accepts another major version of Ceph.  Older hosts always do, so the client checks for them.
+    #: Accepts another major version of Ceph.
     upgrade_ceph: bool = False
 
 

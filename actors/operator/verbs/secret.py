@@ -32,14 +32,14 @@ class SetArguments(SecretArguments, frozen=True):
     value: bytes = b""
     username: str = ""
     password: str = ""
-    #: Change the password of the backups without trying it.  Hosts before 0.8.0 never try it.
+    #: Change the password of the backups without trying it.
     force: bool = False
     #: Answer False if the value replaces a deleted one from which it may differ.  It is stored in either case.
     confirms: bool = False
 
 
 class DeleteArguments(SecretArguments, frozen=True):
-    """``force`` allows deleting the password of existing backups, which hosts before 0.8.0 always do."""
+    """``force`` allows deleting the password of existing backups."""
 
     force: bool = False
 

@@ -11,7 +11,7 @@ from ..verb import Verb
 
 
 class ListArguments(Arguments, frozen=True):
-    """With ``counts_only``, numbers replace the instances. A host before 0.7.0 lists them all the same."""
+    """With ``counts_only``, numbers replace the instances."""
 
     counts_only: bool = False
     #: A page ends with the service that brings it to so many instances. If more follow, that row has ``next``.

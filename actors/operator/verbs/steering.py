@@ -57,7 +57,7 @@ class DnsChange(Struct, frozen=True):
     records: list[RecordSet]
     left_out: list[str]  # the machines without a known public address
     released: list[str]  # the names whose records are no longer maintained
-    warnings: list[str] | None = None  # None from a host before 0.7.0
+    warnings: list[str] = []
 
 
 class TourArguments(Arguments, frozen=True):

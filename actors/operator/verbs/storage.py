@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 from msgspec import Struct
 
 from fleet.storage.cluster import Spread
-from fleet.version import KNOWS_SITES, Since
 
 from ..arguments import Arguments
 from ..verb import Verb
@@ -27,7 +24,7 @@ class EnableArguments(Arguments, frozen=True):
     devices: dict[str, str] = {}
     size: int = 0
     within: float = 240.0
-    accept_distance: Annotated[bool, Since(KNOWS_SITES)] = False
+    accept_distance: bool = False
 
 
 class ConnectArguments(Arguments, frozen=True):

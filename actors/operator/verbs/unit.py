@@ -210,7 +210,7 @@ class VersionArguments(Arguments, frozen=True):
 
 
 class Overlaps(Struct):
-    """The first units that have two runs, and the first that run on side 1. Hosts before 0.9.0 know neither."""
+    """The first units that have two runs, and the first that run on side 1."""
 
     on_trial: list[str]
     on_other_side: list[str]

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 from msgspec import Struct
 
 from fleet.records import StorageChoice, VolumePhase
-from fleet.version import EMPTIES_VOLUMES, Since
 from kernel.backups import Snapshot
 from kernel.findings import Question
 
@@ -20,62 +17,6 @@ class VolumeArguments(Arguments, frozen=True):
 
     volume: str
     machine: str = ""
-
-
-class MoveArguments(Arguments, frozen=True):
-    """``machine``: the new one; ``source``: the present one, if several have the volume."""
-
-    volume: str
-    machine: str
-    source: str = ""
-    within: float = 60.0  # seconds
-
-
-class BeginArguments(Arguments, frozen=True):
-    """A move; ``source`` may be empty if one machine has the volume."""
-
-    volume: str
-    target: str
-    source: str = ""
-
-
-class CopyArguments(Arguments, frozen=True):
-    """A copy that has begun, and the ids of its machines."""
-
-    session: str
-    source: str
-    target: str
-
-
-class FinishArguments(BeginArguments, frozen=True, kw_only=True):
-    """``session``: of the copy; empty if both machines share the directory."""
-
-    session: str
-
-
-class SendArguments(Arguments, frozen=True):
-    """``session``: the name of the copy."""
-
-    volume: str
-    session: str
-
-
-class ReceiveArguments(SendArguments, frozen=True):
-    """``source``: the identity of the directory that the data comes from."""
-
-    source: str
-
-
-class SessionArguments(Arguments, frozen=True):
-    """A copy that has begun."""
-
-    session: str
-
-
-class WriteArguments(SessionArguments, frozen=True):
-    """The next piece."""
-
-    piece: bytes
 
 
 class StartMoveArguments(Arguments, frozen=True):
@@ -98,7 +39,7 @@ class RestoreArguments(Arguments, frozen=True):
     application: str = ""  # whose restore decides when the staged data is put in place
     storage: StorageChoice | None = None  # of a volume that does not exist; by default it becomes a local one
     no_keep: bool = False  # give up the data that is replaced, where keeping it needs room
-    in_place: Annotated[bool, Since(EMPTIES_VOLUMES)] = False  # empty the volume first
+    in_place: bool = False  # empty the volume first
 
 
 class ReplicateArguments(Arguments, frozen=True):
@@ -305,10 +246,6 @@ CANCEL = Verb("volume.cancel", VolumeArguments).answering(OperationRow)
 OPERATION = Verb("volume.operation", OperationArguments).answering(OperationRow)
 BACKUPS = Verb("volume.backups", BackupArguments).answering(list[Snapshot])
 INIT_REPOSITORY = Verb("volume.init-repository", InitializeArguments).answering(optional(str))
-MOVE = Verb("volume.move", MoveArguments)
-BEGIN = Verb("volume.begin", BeginArguments)
-COPY = Verb("volume.copy", CopyArguments)
-FINISH = Verb("volume.finish", FinishArguments)
 PATH = Verb("volume.path", VolumeArguments).answering(str)
 PATH_HERE = Verb("host.volume-path", VolumeArguments)
 SEARCH_HERE = Verb("host.volume-search", SearchArguments)
@@ -316,9 +253,4 @@ SEARCH_HERE = Verb("host.volume-search", SearchArguments)
 RESTARTS_S = 20.0
 RESTARTS_HERE = Verb("host.restart-policies", RestartsArguments).answering(type(None))
 FORGET_PATH_HERE = Verb("host.forget-path", VolumeArguments).answering(bool)
-SEND_HERE = Verb("host.volume-send", SendArguments)
-READ_HERE = Verb("host.volume-read", SessionArguments)
-RECEIVE_HERE = Verb("host.volume-receive", ReceiveArguments)
-WRITE_HERE = Verb("host.volume-write", WriteArguments)
-FINISH_HERE = Verb("host.volume-finish", SessionArguments)
 DELETE_HERE = Verb("host.volume-delete", VolumeArguments)

@@ -126,7 +126,7 @@ def _report_history(session: ClientSession, task: BackupTask, cost: BackupCost |
 def _has_made_room(session: ClientSession, backup: AppBackup) -> bool:
     """If a backup has lacked room for a copy, have old images removed. Return whether there were any."""
     volumes = tuple(volume for volume, part in backup.volumes.items() if part.unsafe == Unsafe.NO_ROOM.reason)
-    with suppress(Failed):  # A host before 0.11.0 cannot do that.
+    with suppress(Failed):  # The backup exists, and is marked as unsafe.
         return bool(volumes and session.call(verbs.MAKE_ROOM(volumes), ROOM_S))
     return False
 
@@ -393,7 +393,7 @@ class _Attempt:
     def _keep_images(self, backups: list[AppBackup]) -> None:
         """Tell the cluster which releases have backups, so that the engines keep their images."""
         releases = tuple(sorted({backup.release for backup in backups if backup.is_from_here}))
-        with suppress(Failed):  # A host before 0.11.0 cannot do that, and the backup is valid anyway.
+        with suppress(Failed):  # The backup is valid anyway.
             self._session.call(verbs.KEEP_IMAGES(self._task.application, self._task.repository, releases))
 
     # -- the repository ----------------------------------------------------------------------------

@@ -66,12 +66,10 @@ from fleet.deploy.stops import long_grace_periods
 from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase
 from fleet.unitfile import secrets
-from fleet.version import ENCRYPTS_FILES, refusal
 from fleet.volumes.operations import STOP_WAIT_S
 from kernel.errors import ArgosyError, Failed
 
 from ...files.shipping import send_archive
-from ...machine_versions import machines_lacking
 from .opened import OpenedBackup
 from .session import PatientSession, answer, wait
 
@@ -227,11 +225,6 @@ class _Restore:
 
     def _store_files(self) -> None:
         """Store the files that were shipped with the backup's release."""
-        if not self._manifest.files:
-            return
-        old_machines = machines_lacking(self._session, ENCRYPTS_FILES)
-        if old_machines:
-            logger.warning("warning: shipped files are stored in the clear: %s", refusal(ENCRYPTS_FILES, old_machines))
         for version, archive in self._manifest.files.items():
             send_archive(self._session, owner_of(version), version.partition("/")[2], archive)
 

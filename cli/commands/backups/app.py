@@ -168,7 +168,6 @@ def app_backup(
         return _end_schedules(session, name, with_verification=verify is not None)
     drill = ScheduleArguments(name, verify or "", rehearsals.probes(tests) or None)
     if verify is not None:
-        rehearsals.require_version(session)
         if not repository and not every and change == PolicyChange() and max_pause is None and not new_repository:
             return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
         if verify == NOW and no_block:
@@ -200,7 +199,6 @@ def _end_schedules(session: ClientSession, name: str, with_verification: bool) -
     except ProjectError as error:
         die(show.cell(str(error)), USAGE)
     if with_verification:
-        rehearsals.require_version(session)
         ended = rehearsals.run_or_schedule(session, Purpose.DRILL, ScheduleArguments(name, NEVER), no_block=False)
         warn(str(ended.parts[0]))
     return end_schedule(session, name, name)

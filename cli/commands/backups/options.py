@@ -11,11 +11,9 @@ import click
 
 from fleet.backups.policy import CHECK_DAYS, DUMP_S, KEEP_ALL, KEEP_DAILY, PolicyChange, Takeover
 from fleet.unitfile import syntax
-from fleet.version import HAS_BACKUP_POLICIES
 
-from ...machine_versions import require
 from ...output.show import cell
-from ...session import FAILED, ClientSession, die, warn
+from ...session import FAILED, die, warn
 from ...usage.durations import Duration
 
 _COUNT_MAX = 1_000_000
@@ -107,12 +105,6 @@ def repository_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return with_change
 
 
-def check_change(session: ClientSession, change: PolicyChange) -> None:
-    """Exit if a machine would ignore an option, as earlier versions do with those that they do not know."""
-    if change != PolicyChange(change.keep or None):
-        require(session, HAS_BACKUP_POLICIES)
-
-
 def confirm_takeover(takeover: Takeover, yes: bool) -> None:
     """Say how many backups a takeover deletes.  In a terminal, exit unless the user agrees to that."""
     warn(
@@ -140,8 +132,3 @@ def print_warnings(warnings: list[str]) -> None:
 def cluster_label(cluster: str, is_own: bool) -> str:
     """Name the cluster that has made a backup, for a table."""
     return "this" if is_own else cluster[:8] or "unknown"
-
-
-def cluster_cell(row: dict[str, Any]) -> str:
-    """Like :func:`cluster_label`, for a row as ``--json`` prints it."""
-    return cluster_label(row.get("cluster", ""), row["own"])

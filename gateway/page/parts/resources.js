@@ -39,9 +39,9 @@ export const CERTIFICATE_COLUMNS = [
 
 export const askBackups = (volume) => ask("volume.backups", { volume }, BACKUPS_MS);
 
-/** Empty for a backup of one instant. Hosts before 0.4.0 do not say. */
+/** Empty for a backup of one instant. */
 export const whyUnsafe = (backup) =>
-  backup.is_complete === false ? "some files could not be read" : (backup.unsafe ?? "an earlier version of Argosy listed it");
+  backup.is_complete === false ? "some files could not be read" : backup.unsafe;
 
 export function lastBackup({ volume }) {
   const { value, error } = askBackups(volume);

@@ -21,7 +21,7 @@ export const askTroubles = () => ask("troubles");
 /** Troubles are left out, because they are asked for more often than other findings. */
 function sorted(findings) {
   const others = findings.filter(({ is_trouble }) => !is_trouble);
-  const hasFailed = ({ is_failure, severity }) => is_failure || severity === "critical"; // Hosts before 0.9.0 tell only the latter.
+  const hasFailed = ({ is_failure, severity }) => is_failure || severity === "critical";
   return { failures: others.filter(hasFailed), advice: others.filter((finding) => !hasFailed(finding)) };
 }
 
@@ -29,7 +29,7 @@ function sorted(findings) {
 export function askFindings() {
   const report = may("doctor") ? ask("doctor", {}, ADVICE_MS).value : undefined;
   if (!report) return {};
-  const { problems, missing = [], order = [] } = report; // Hosts before 0.8.0 send no order.
+  const { problems, missing = [], order = [] } = report;
   const ranks = new Map(order.map((id, rank) => [id, rank]));
   const rankOf = ({ id }) => ranks.get(id) ?? 0;
   return sorted([...problems, ...missing].sort((first, second) => rankOf(first) - rankOf(second)));

@@ -13,8 +13,8 @@ const withCommands = (text) => text.split(/'(argosy [^']*)'/).map((part, at) => 
 
 const card = (tone, ...content) => h("div", { class: `trouble ${tone}` }, icon(tone), h("div", null, ...content));
 
-/** The open window, with the steps that end it in their order. Hosts before 0.7.0 send them as one text. */
-export function maintenanceWindow({ app, releases, maintenance, maintenance_advice, maintenance_steps = [maintenance_advice] }) {
+/** The open window, with the steps that end it in their order. */
+export function maintenanceWindow({ app, releases, maintenance, maintenance_steps }) {
   const hasFailed = maintenance.migration > 0 && releases.at(-1).state !== "deploying";
   const opener = maintenance.release ? `release ${maintenance.release}` : maintenance.who;
   return panel("", card(hasFailed ? "bad" : "warn",

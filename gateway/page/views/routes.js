@@ -15,8 +15,7 @@ const NO_ROUTES = { with_routes: false };
 const SERVICE_COLUMNS = [
   ["Service", (row) => row.service, "name"],
   ["Address", (row) => (row.address ? mono(row.address) : NOTHING)],
-  // A host before 0.7.0 sends the endpoints instead of their numbers.
-  ["Healthy", (row) => `${row.healthy ?? row.endpoints.filter(({ healthy }) => healthy).length} / ${row.instances ?? row.endpoints.length}`, "number"],
+  ["Healthy", (row) => `${row.healthy} / ${row.instances}`, "number"],
 ];
 const PROXY_COLUMNS = [
   ["Machine", (row) => machineLink(row.machine), "tight name"],

@@ -13,7 +13,6 @@ from fleet.ingress.claims import claims_of
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.records import key_of
 from fleet.unitfile.ingress.routes import is_stream
-from fleet.version import HAS_MAINTENANCE
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import INGRESS, CheckMaintenance
@@ -75,8 +74,6 @@ async def check_here(call: Call, args: CheckMaintenanceArguments) -> bool:
 
 
 def _changed(call: Call, record: AppRecord, args: MaintenanceArguments) -> AppRecord:
-    if args.is_on or args.html is not None or args.retry_after_s is not None:  # closing must always work
-        call.fleet.require(HAS_MAINTENANCE)
     page = record.maintenance_page or MaintenancePage()
     if args.html is not None:
         page = replace(page, html=args.html)

@@ -17,7 +17,6 @@ from fleet.records.endpoints import endpoint_key
 from fleet.sessions import Observation, Observe, PageRequest
 from fleet.troubles.overrides import front_page
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import COMPARES_RELEASES
 from kernel.errors import ArgosyError, Failed, code_of
 
 from ....pace import Pace
@@ -106,7 +105,6 @@ async def _requests(call: Call, replica: Replica) -> tuple[PageRequest, ...]:
 async def _observe(
     call: Call, replica: Replica, requests: Sequence[PageRequest] = (), reads_memory: bool = False
 ) -> Observation:
-    call.fleet.require(COMPARES_RELEASES)
     opening = app_service.OPEN_HERE.of(OpenArguments(replica.unit, Observe(tuple(requests), reads_memory)))
     output = b""
     deadline = call.actor.now() + _OBSERVATION_S

@@ -30,7 +30,6 @@ from fleet.conflicts import Request
 from fleet.container.weak_checks import only_connects
 from fleet.records import key_of
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import CLONES_APPLICATIONS, COMPARES_RELEASES, HAS_MAINTENANCE
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....pace import Pace
@@ -193,7 +192,6 @@ def _lag(spec: UnitSpec, has_health: bool, is_changed: bool) -> float:
 async def live_app(call: Call, name: str) -> AppRecord:
     """The record of an application that can be cloned."""
     await catch_up(call, name)
-    call.fleet.require(CLONES_APPLICATIONS)
     if not (app := find_app(call.fleet, name)).current:
         raise Failed(f"{name} has no live release, so there is nothing to clone; deploy it first")
     if await call.read(lambda store: key_of(CLONES, name) in store.live, linearizable=False):
@@ -230,10 +228,8 @@ async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Reh
     tests = checked_tests(name, before.tests if args.tests is None else args.tests, parts)
     if not 0 <= (min_age := before.min_age if args.min_age is None else args.min_age) <= AGE_S_MAX:
         raise BadRequest("--min-age: expected a time span of up to a year, such as 72h")
-    if compares := before.compares if args.compares is None else args.compares:
-        call.fleet.require(COMPARES_RELEASES)
-    if maintenance := before.maintenance if args.maintenance is None else args.maintenance:
-        call.fleet.require(HAS_MAINTENANCE)
+    compares = before.compares if args.compares is None else args.compares
+    maintenance = before.maintenance if args.maintenance is None else args.maintenance
     if args.every == NOW:
         if purpose is Purpose.UPDATE:
             admit_update(call, name)

@@ -14,7 +14,6 @@ from fleet.records import UNITS, Desired, key_of
 from fleet.sessions import RunOptions
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import RUNS_ONE_OFFS
 from fleet.volumes import databases, writes
 from kernel.errors import BadRequest, Failed
 
@@ -41,7 +40,6 @@ async def run(call: Call, args: RunArguments) -> OneOff:
     """Store a one-off container of a service.  It starts when its client attaches, and so at most once."""
     fleet = call.fleet
     name = args.name
-    fleet.require(RUNS_ONE_OFFS)
     parts = await settled_parts(call, name)
     if not args.no_deps and (needed := needed_by(parts, parts_of(name, parts, args.service)[:1])):
         await _checked(call, args, parts)

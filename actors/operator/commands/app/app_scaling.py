@@ -11,7 +11,6 @@ from brain import commands
 from fleet.apps import confinement, replicas
 from fleet.apps.records import UNITS_MAX, Part, set_of
 from fleet.records import UNITS, key_of
-from fleet.version import RUNS_ONE_OFFS
 from fleet.volumes import writes
 from kernel.errors import BadRequest, Failed
 
@@ -114,7 +113,6 @@ def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, cou
         ):
             raise Failed(f"{service} cannot be scaled: {template} does not belong to {name}")
         if count > 1:
-            call.fleet.require(RUNS_ONE_OFFS)
             check_confined(call, part, "add replicas to")
         if count > 1 and (chosen := next(confinement.chosen_applications(instance(template, 2), text), None)):
             # also for administrators, since an operator may have written the file

@@ -9,7 +9,6 @@ from fleet.apps.records import Part
 from fleet.conflicts import Kind, Request
 from fleet.records import MACHINES, Desired, MachineRecord
 from fleet.unitfile import names
-from fleet.version import OPENS_CHANNELS
 
 from ....unit.messages import SetGrace
 from ..._changes.admission import admit
@@ -70,8 +69,6 @@ async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
     if args.grace is not None:
         for unit in stored_units(fleet, args.name, (part for part in chosen if parts[part].has_image)):
             check_confined(call, unit, "choose the timeout of")
-            for machine in fleet.states_of(unit):
-                fleet.require(OPENS_CHANNELS, machine)
     for group in [chosen] if args.no_block else dependents_first(parts):
         wave = sorted(group & chosen)
         seen = unit_states(fleet).seen(args.name, wave)

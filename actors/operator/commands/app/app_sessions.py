@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from fleet.sessions import Attach, Connect, Copy
-from fleet.version import OPENS_CHANNELS
 from kernel.errors import BadRequest, Failed
 
 from ....unit.messages import Enter
@@ -51,7 +50,6 @@ async def forward(call: Call, args: ForwardArguments) -> str:
 async def _open(call: Call, machine: str, args: OpenArguments) -> str:
     if machine not in call.fleet.states_of(args.unit):
         raise Failed(f"{args.unit} has just left its machine; try again")
-    call.fleet.require(OPENS_CHANNELS, machine)
     return str(await call.on(machine, verbs.OPEN_HERE.of(args)))
 
 

@@ -22,7 +22,6 @@ from fleet.backups import volume_backups as backups
 from fleet.conflicts import Kind, Request
 from fleet.records import UNITS, VOLUMES, Desired, key_of, name_in
 from fleet.unitfile import names
-from fleet.version import LIMITS_RELEASES, REMEMBERS_CHOICES, STARTS_FIRST
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....pace import Pace
@@ -188,13 +187,11 @@ async def keep_releases(call: Call, args: KeepArguments) -> None:
     """Set how many releases an application keeps, and forget the others."""
     if not KEEP_MIN <= args.releases <= KEEP_MAX:
         raise BadRequest(f"--keep: an application keeps from {KEEP_MIN} to {KEEP_MAX} releases")
-    call.fleet.require(LIMITS_RELEASES)
     await _change_record(call, args.name, lambda record: trimmed(replace(record, keep=args.releases)))
 
 
 async def set_order(call: Call, args: OrderArguments) -> None:
     """Set whether an application's services with an HTTP route start first. Nothing is restarted."""
-    call.fleet.require(STARTS_FIRST)
     await _change_record(call, args.name, lambda record: replace(record, starts_first=args.starts_first))
 
 
@@ -318,7 +315,7 @@ async def restart(call: Call, args: WaitArguments) -> list[UnitRow]:
 
 
 async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]:
-    """The same for some services.  It has a verb of its own, since an older host would ignore their names."""
+    """The same for some services."""
     fleet = call.fleet
     name = args.name
     await catch_up(call, name)
@@ -414,8 +411,7 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         kept_volumes=[] if args.volumes else own,
         deleted_secrets=gone,
         ended_backups={unit: to for unit, to in ended.items() if to},
-        remembered=[] if fleet.lacking(REMEMBERS_CHOICES) else chosen,
-        forgotten=chosen if fleet.lacking(REMEMBERS_CHOICES) else [],
+        remembered=chosen,
         kept_secrets=sorted(set(own_secrets).difference(gone)),
     )
 
@@ -426,7 +422,7 @@ async def _remembering(call: Call, name: str, kept: remembered.Remembered | None
     At the limit, an administrator's removal drops the oldest record. Mere origins go first, and displace nothing else.
     """
     key = key_of(REMEMBERED, name)
-    if kept is None or call.fleet.lacking(REMEMBERS_CHOICES) or key_of(CLONES, name) in call.fleet.items(CLONES):
+    if kept is None or key_of(CLONES, name) in call.fleet.items(CLONES):
         return [commands.delete(key)]
     items = await call.read(lambda store: list(store.range(REMEMBERED, prefix_end(REMEMBERED))))
     others = {other: item.mod for other, item in items if other != key}

@@ -42,7 +42,6 @@ from fleet.conflicts import Kind, Request
 from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage.ledger import Ledger
 from fleet.unitfile._volumes import mounted_volumes
-from fleet.version import UNDOES_RESTORES
 from fleet.volumes import host_paths, kept
 from fleet.volumes.usage import contains
 from kernel.errors import BadRequest, Failed, Missing
@@ -72,7 +71,6 @@ async def plan(call: Call, args: DataRollbackArguments) -> DataRollback:
     fleet = call.fleet
     name = args.name
     await catch_up(call, name)
-    fleet.require(UNDOES_RESTORES)
     admit(call, Request(Kind.DATA_ROLLBACK, (name,)))
     record = find_app(fleet, name)
     undone, moment = _choose_moment(call, record, args)

@@ -25,12 +25,11 @@ from fleet.backups import _denser, catalog, tasks
 from fleet.backups import timers as backup_timers
 from fleet.backups import volume_backups as backups
 from fleet.backups.catalog import MANIFEST, AppBackup
-from fleet.backups.policy import Policy, PolicyChange, Takeover
+from fleet.backups.policy import Policy, Takeover
 from fleet.backups.saved_settings import SavedSettings
 from fleet.backups.tasks import RESTORES, BackupTask, RestoreRecord
 from fleet.conflicts import Kind, Request
 from fleet.records import key_of
-from fleet.version import BACKS_UP_APPLICATIONS, EMPTIES_VOLUMES, HAS_BACKUP_POLICIES, UNDOES_RESTORES
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -60,8 +59,6 @@ async def back_up(call: Call, args: BackupArguments) -> Task:
     fleet = call.fleet
     name = args.name
     address = await repository_of(call, args)
-    if args.policy != PolicyChange():
-        fleet.require(HAS_BACKUP_POLICIES)
     before, is_extra = _task_before(fleet, args, address)
     stored_timer = fleet.unit(tasks.backup_timer(name))
     timer_text = stored_timer.content if stored_timer is not None else ""
@@ -186,9 +183,7 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
 
     homes = {volume: copy.machine for (volume, machine), copy in all_copies(fleet).items() if fleet.is_alive(machine)}
     replaces = {volume: homes[volume] for volume in backup.volumes if volume in homes}
-    if args.in_place:
-        fleet.require(EMPTIES_VOLUMES)
-    keeps = not args.no_keep and not args.in_place and not fleet.lacking(UNDOES_RESTORES)
+    keeps = not args.no_keep and not args.in_place
 
     warnings = [*catalog.about_origin(snapshots, name, backup), *_about_lost_machines(fleet, backup)]
     replicated = backup.volumes.keys() & settings.replicated
@@ -295,7 +290,6 @@ def _stored_task(fleet: FleetMirror, name: str, is_extra: bool = False) -> Backu
 async def repository_of(call: Call, args: RepositoryArguments) -> str:
     """Return the repository that was named, or else the one that the application is backed up to."""
     await catch_up(call, args.name)
-    call.fleet.require(BACKS_UP_APPLICATIONS)
     refuse_clone(call.fleet, args.name, "backed up or restored")
     stored = _stored_task(call.fleet, args.name)
     address = args.repository or (stored.repository if stored is not None else "")

@@ -37,7 +37,6 @@ from fleet.records import (
 from fleet.troubles import architectures
 from fleet.unitfile import parser, secrets
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import MARKS_PARTIAL_RESTORES
 from fleet.volumes import operations
 from fleet.volumes.usage import Volumes
 from kernel.errors import ArgosyError, Failed, Missing
@@ -460,8 +459,6 @@ def _marking(
         return [], []
     restores = _restores_of(fleet, name)
     mark = partial_restores.mark_after(record, restores, request.data_only or not may_resume)
-    if mark is not None and fleet.lacking(MARKS_PARTIAL_RESTORES):  # Older hosts expect a failed release with it.
-        return [], []
     unfinished = partial_restores.being_switched(restores)[-1:]
     guards = [unchanged(fleet, VOLUME_OPERATIONS, operation.id) for operation in unfinished]
     if mark == record.half_restored:

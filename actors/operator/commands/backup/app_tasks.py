@@ -5,10 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from brain import commands
-from fleet import claims
 from fleet.apps.data_jobs import restore_unit
-from fleet.apps.records import APPS, AppRecord
-from fleet.conflicts import Conflict, Request
+from fleet.conflicts import Request
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import parser
 from kernel.errors import Failed
@@ -38,19 +36,6 @@ async def show(call: Call, args: UnitArguments) -> Task:
 def is_restoring(fleet: FleetMirror, application: str) -> bool:
     """Return whether an application's restore is under way."""
     return not task_of(fleet, restore_unit(application)).is_over
-
-
-def refuse_during_restore(fleet: FleetMirror, application: str) -> None:
-    """Raise :class:`Failed` while an application is being restored.  Commands use ``admission.admit`` instead."""
-    if is_restoring(fleet, application):
-        raise Conflict(claims.of_restore(application).refusal)
-
-
-def refuse_half_restored(fleet: FleetMirror, application: str) -> None:
-    """Raise :class:`Failed` after a partial data rollback.  Commands use ``admission.admit`` instead."""
-    record = fleet.find(AppRecord, APPS, application)
-    if record is not None and (claim := claims.of_partial_rollback(application, record)) is not None:
-        raise Conflict(claim.refusal)
 
 
 async def checked(call: Call, files: dict[str, str]) -> dict[str, str]:

@@ -10,7 +10,6 @@ from contextlib import suppress
 from fleet.storage import pressure, snapshots
 from fleet.storage.status import STATUS, StorageStatus
 from fleet.storage.volumes import ReplicatedVolume
-from fleet.version import BACKS_UP_ONE_MOMENT
 from kernel.errors import BadRequest, Failed
 
 from ....images.messages import UNAVAILABLE
@@ -55,7 +54,6 @@ async def _check(call: Call, records: dict[str, ReplicatedVolume], max_pause: fl
     """Raise :class:`Failed` if no unit should be paused for these snapshots."""
     if not max_pause:
         raise Failed("--max-pause is 0")
-    call.fleet.require(BACKS_UP_ONE_MOMENT)
     ledger, _ = await call.read(storage_ledger.read)
     status = await call.read(lambda store: store.live.get(STATUS))
     used_bytes = sum(map(ledger.used, records.values()))

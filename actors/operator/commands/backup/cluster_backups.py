@@ -23,7 +23,6 @@ from fleet.rebuild import catalog, envelope, problems
 from fleet.rebuild.records import REBUILD, RECOVERY_KEY_SAVED, Rebuild
 from fleet.records import CURRENT_KEY, CurrentKey, key_of, name_in
 from fleet.troubles.report import Check, Findings, Problem, some
-from fleet.version import BACKS_UP_ITSELF
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Missing
 
@@ -128,7 +127,6 @@ async def _repository_of(call: Call, args: RepositoryArguments) -> str:
     await call.fleet.wait_until_ready()
     await call.read(lambda store: None)
     await call.actor.events_taken()
-    call.fleet.require(BACKS_UP_ITSELF)
     stored = _stored_task(call.fleet)
     if not args.repository and stored is None:
         raise Missing("no backups of the cluster are set up: name the repository")

@@ -33,7 +33,6 @@ from fleet.rebuild.records import REBUILD, RECOVERY_KEY_SAVED, Rebuild, RebuildS
 from fleet.records import CURRENT_KEY, SECRETS, UNITS, CurrentKey, MachineRecord, key_of, name_in
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
-from fleet.version import BACKS_UP_ITSELF
 from kernel.backups import Repository, Snapshot
 from kernel.errors import BadRequest, Failed
 
@@ -71,7 +70,6 @@ async def examine(call: Call, args: ExamineArguments) -> Target:
     """Describe this cluster. Raise :class:`Failed` if it is in use, and so cannot take the place of another."""
     fleet = call.fleet
     rebuild, _guard = await _stored_rebuild(call)
-    fleet.require(BACKS_UP_ITSELF)
     if rebuild is None:
         _require_unused(call)
     deadline = call.actor.now() + _FIGURES_S
@@ -187,7 +185,6 @@ async def open_backup(call: Call, args: OpenArguments) -> ReadDumpArguments:
 async def begin(call: Call, args: BeginArguments) -> None:
     """Put this cluster on hold, and store what it needs to read backups and to pull images."""
     stored, guard = await _stored_rebuild(call)
-    call.fleet.require(BACKS_UP_ITSELF)
     if args.rebuild.source == call.host.cluster:
         raise Failed("this cluster has made that backup itself; check that --context names the new cluster")
     if stored is None:

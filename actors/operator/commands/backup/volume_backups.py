@@ -10,7 +10,6 @@ from fleet.backups import volume_backups as backups
 from fleet.backups._known_repositories import about_missing
 from fleet.backups.parts import dump_for, files_for
 from fleet.backups.port import Backups
-from fleet.version import FETCHES_FILES, LISTS_BACKUPS, READS_DUMPS, lacking, refusal
 from fleet.volumes import writers
 from kernel.backups import Snapshot
 from kernel.errors import BadRequest, Failed, Missing
@@ -21,7 +20,7 @@ from ....storage.messages import HOLD_S
 from ....unit_manager import UnitManager
 from ....volume_worker import LIST_S
 from ..._state import _former_data as former_data
-from ..._state.repositories import identify_on, is_too_old, keeping_client, read_snapshots, repository_of, sample_ids
+from ..._state.repositories import identify_on, keeping_client, read_snapshots, repository_of, sample_ids
 from ..._state.volumes import all_copies, find_copy, is_replicated, with_volumes
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -48,7 +47,6 @@ async def list_backups(call: Call, args: BackupArguments) -> list[Snapshot]:
     fleet = call.fleet
     address = repository_of(fleet, args.volume, args.repository)
     machine = _reader(call, args)
-    fleet.require(LISTS_BACKUPS, machine)
     snapshots = await read_snapshots(call, machine, address, create=False)
     return [snapshot for snapshot in snapshots if snapshot.volume == args.volume]
 
@@ -66,8 +64,6 @@ async def initialize(call: Call, args: InitializeArguments) -> str | None:
     address = repository_of(fleet, args.volume, args.repository)
     volume = args.volume
     machine = _reader(call, args) if is_replicated(fleet, volume) else find_copy(fleet, volume, args.machine)[0]
-    if is_too_old(fleet, machine):  # On an older machine, the first backup does that.
-        return None
     destination = await open_destination(call, machine, address, args.new_repository)
     if destination.writes:
         await call.transaction([], destination.writes)
@@ -105,9 +101,6 @@ async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
     """Begin to read a dump, on the machine that lists the volume's backups."""
     address = repository_of(call.fleet, args.volume, args.repository)
     machine = _reader(call, args)
-    old_machines = lacking(READS_DUMPS, call.fleet.machines().values(), [call.fleet.machine_name(machine)])
-    if old_machines:
-        raise Failed(f"{refusal(READS_DUMPS, old_machines)}, or choose another with --machine")
     try:
         backups.check_snapshot(args.snapshot)
         snapshots = await read_snapshots(call, machine, address, create=False)
@@ -125,7 +118,6 @@ async def open_files(call: Call, args: FilesArguments) -> OpenedFiles:
     path = posixpath.normpath("/" + args.path.lstrip("/"))
     address = repository_of(call.fleet, args.volume, args.repository)
     machine = _reader(call, args)
-    call.fleet.require(FETCHES_FILES, machine)
     try:
         backups.check_snapshot(args.snapshot)
         backup = files_for(await read_snapshots(call, machine, address, create=False), args.volume, args.snapshot)

@@ -17,7 +17,6 @@ from fleet.ingress.records import CONFIG, IngressConfig
 from fleet.records import key_of, name_in
 from fleet.unitfile.ingress import routes
 from fleet.unitfile.ingress.routes import TLS, Route, Tls, host_of
-from fleet.version import ASKS_IMAGES_FOR_PORTS, HAS_PREVIEWS
 from kernel.errors import Failed
 
 from ..._state.app_records import contents
@@ -60,8 +59,6 @@ async def plan(call: Call, source: str, name: str, settings: PreviewSettings) ->
         by_service = preview_routes.derive(Template(template.service, route), await live_services(call, source))
     except ValueError as error:
         raise Failed(f"the route of the previews of {source} no longer fits: {error}") from None
-    if call.fleet.lacking(ASKS_IMAGES_FOR_PORTS):
-        by_service = preview_routes.with_numbers(by_service)
     texts = {service: tuple(map(preview_routes.text_of, own)) for service, own in by_service.items()}
     return Preview(name, host, template.service, settings.route, texts), notes
 
@@ -96,12 +93,10 @@ async def why_outdated(call: Call, name: str, clone: CloneRecord) -> str:
     fleet = call.fleet
     source = clone.source
     preview = clone.preview
-    if preview is None:  # A host before 0.9.0 drops the field, and leaves the units.
+    if preview is None:  # A record that 0.8.0 has rewritten lacks the field, although its units have routes.
         app = fleet.find(AppRecord, APPS, name)
         files = contents(fleet, name, app.current if app is not None else 0).by_name().items()
         return "an earlier version of Argosy has changed this preview" if any(claims_of(*one) for one in files) else ""
-    if older := fleet.lacking(HAS_PREVIEWS):
-        return f"{older[0]} has an earlier version of Argosy, which cannot protect a preview"
     settings = await settings_of(call, source)
     if settings is None or settings.route != preview.setting:
         return "an administrator has changed the route of the previews"

@@ -20,7 +20,6 @@ from fleet.troubles.report import some
 from fleet.unitfile.ingress import passwords
 from fleet.unitfile.ingress.routes import TCP, host_of
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import HAS_PREVIEWS
 from kernel.errors import BadRequest, Failed
 
 from ..._state.app_records import catch_up, contents, find_app
@@ -56,7 +55,6 @@ async def configure(call: Call, args: verbs.SettingsArguments) -> verbs.Previews
 
 async def checked(call: Call, args: verbs.SettingsArguments, current: PreviewSettings | None) -> PreviewSettings:
     """Return the settings after a change, or raise the error that prevents it."""
-    call.fleet.require(HAS_PREVIEWS)
     refuse_clone(call.fleet, args.name, "previewed")
     if current is None and args.route is None:
         raise BadRequest(f"{args.name} has no previews yet; turn them on with --route")

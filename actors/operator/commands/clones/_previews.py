@@ -8,7 +8,6 @@ from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord, Preview
 from fleet.conflicts import Conflict, Kind, Request
 from fleet.unitfile.ingress import routes
-from fleet.version import HAS_PREVIEWS
 from kernel.errors import BadRequest, Failed
 
 from ..._changes.admission import admit
@@ -36,7 +35,6 @@ async def open_preview(call: Call, args: verbs.OpenArguments) -> verbs.Opened:
     """Renew the lifetime of a preview, or record its clone if there is none."""
     source = args.name
     name = await _clone_name(call, args)
-    call.fleet.require(HAS_PREVIEWS)
     settings = await plans.settings_of(call, source)
     if settings is None:
         raise Failed(

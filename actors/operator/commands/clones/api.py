@@ -19,7 +19,6 @@ from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import names as unit_names
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import CLONES_APPLICATIONS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....backups.repositories import only_reads_backups
@@ -67,7 +66,6 @@ async def create(call: Call, args: CloneArguments) -> Clone:
 async def _create(call: Call, args: CloneArguments) -> Clone:
     for name in (args.name, args.clone):
         await catch_up(call, name)
-    call.fleet.require(CLONES_APPLICATIONS)
     if not TTL_S_MIN <= args.ttl <= TTL_S_MAX:
         raise BadRequest(f"--ttl: the lifetime must be from {TTL_S_MIN:g} seconds to {TTL_S_MAX / 86400:g} days")
     if args.repository and not args.backup:

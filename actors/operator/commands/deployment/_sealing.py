@@ -19,7 +19,6 @@ from fleet.unitfile import limits, names, parser
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.ingress.routes import parse as parse_route
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import ASKS_IMAGES_FOR_PORTS, FOLLOWS_BRANCHES
 from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
@@ -93,11 +92,6 @@ async def _routes_by_unit(
         by_service, lacking = branch_routes.follow(template, recorded, await live_services(call, source), branch)
     except ValueError as error:
         raise Failed(str(error)) from None
-    if call.fleet.lacking(ASKS_IMAGES_FOR_PORTS):
-        by_service = preview_routes.with_numbers(by_service)
-    own = {route for routes in recorded.values() for route in routes}
-    if not all(map(own.issuperset, by_service.values())):  # An older voter accepts only the recorded routes.
-        call.fleet.require(FOLLOWS_BRANCHES)
     services = {unit: preview_routes.service_of(origin, unit) for unit in texts if unit.endswith(".service")}
     values = {
         unit: [preview_routes.value_of(preview_routes.text_of(route)) for route in by_service[service]]

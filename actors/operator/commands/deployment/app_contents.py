@@ -11,7 +11,6 @@ from fleet.apps.project import ProjectError
 from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
 from fleet.apps.restart_with import as_submitted, stamped
 from fleet.unitfile import first_versions, names, parser
-from fleet.version import HAS_APPLICATIONS, VERSION
 from fleet.volumes import databases, host_paths
 from fleet.volumes.writes import second_writers
 from kernel.errors import BadRequest, Failed
@@ -71,7 +70,6 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
     """Check the files of a release as they are."""
     name = args.name
     _refuse_many_files(len(args.files), args.size)
-    call.fleet.require(HAS_APPLICATIONS)
     adopted = path_volumes.adopted_paths(call, name, args.search.paths if args.search is not None else ())
     paths = adopted | path_volumes.converted_paths(call.fleet, name)
     args = replace(args, files=await path_volumes.with_volumes(call, name, args.files, paths))
@@ -156,7 +154,7 @@ async def files_of(call: Call, old: Contents) -> CheckedFiles:
 def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -> None:
     """Refuse a release that would silently lose a choice which is stored with the application.
 
-    Older clients and other programs know nothing of choices. A rehearsed release was checked when it was sent.
+    Programs that send unit files may know nothing of choices. A rehearsed release was checked when it was sent.
     """
     record = call.fleet.find(AppRecord, APPS, args.name)
     if record is None or args.rehearsal or _sealing.target_of(call, args) is not None:
@@ -165,7 +163,7 @@ def refuse_forgotten_choices(call: Call, args: DeployArguments, new: Contents) -
     for choice in choices.forgotten(live.texts(), new.texts(), args.dropped_choices):
         raise BadRequest(
             f"'{choice.kind} {choice.subject}' is stored with {args.name}, and this release would lose it. Deploy the "
-            f"Compose file with Argosy {VERSION} or later, which keeps it; a folder of unit files needs {choice.line}"
+            f"Compose file with 'argosy app deploy', which keeps it; a folder of unit files needs {choice.line}"
         )
 
 

@@ -25,7 +25,6 @@ from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import yielding_volume
 from fleet.unitfile import limits, parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import GUARDS_DATA
 from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 from kernel.findings import Findings
@@ -156,11 +155,6 @@ async def _check_adoption(call: Call, name: str, specs: list[UnitSpec], search: 
                 plan.refusals.append(
                     f"{volume} would start empty, and lack {paths[0]}; create that on one machine first"
                 )
-    if plan.copies and (older := fleet.lacking(GUARDS_DATA)):
-        plan.refusals.append(
-            f"copying Compose's volume {plan.copies[0].source} needs Argosy {GUARDS_DATA} on every machine; "
-            f"upgrade {', '.join(older[:5])}, or start without the data with --no-adopt"
-        )
 
 
 def _replaced_paths(name: str, specs: list[UnitSpec]) -> set[str]:

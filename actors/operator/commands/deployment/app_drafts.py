@@ -28,7 +28,6 @@ from fleet.unitfile import names, parser
 from fleet.unitfile._relations import SERVES_WITHOUT
 from fleet.unitfile.host_ports import fixed_ports
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import HAS_MAINTENANCE, REPEATS_JOBS
 from fleet.volumes import host_paths, writes
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
@@ -48,7 +47,6 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...troubles import shared_data, volatile_paths
-from ..unit import handovers
 from ._left_data import left_behind
 from .app_data import plan_data
 
@@ -155,20 +153,17 @@ async def draft_release(
     _refuse_taken(fleet, name, record, new, seen)
     changes |= _changes_by_hand(new, old, changes)
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
-    if has_window:
-        fleet.require(HAS_MAINTENANCE)
     needs_window = has_window and changes and (old.parts or await _is_in_maintenance(call, name, record))
     window = MaintenancePlan() if needs_window else None
     changes, window, due = _with_consequences(fleet, new, old, seen, changes, window, stops_all, is_proven)
     due = _setup_jobs.find_in_copy(new, seen) if is_copy else due
-    setup_jobs = _runnable(fleet, new, due, changes) if is_copy or not is_proven else ()
+    setup_jobs = _runnable(new, due) if is_copy or not is_proven else ()
     changes = dict.fromkeys(setup_jobs, Change.START) | changes
     refuse_other_names(known, files)
     replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
     for problem in path_volumes.stale_mounts(files.services.values(), replaced):
         raise Failed(f"{problem}; nothing was changed")
     changing = handover.pending(new, old, seen)
-    handovers.refuse_older_machines(fleet, changing)
     own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
     warnings = refuse_cycles(known, files, own) + handover.warnings(changing)
     files.warnings.extend(warning for warning in warnings if warning not in files.warnings)
@@ -249,19 +244,11 @@ def _with_consequences(
     while True:
         stopped = changes.keys() if stops_all else window.stops if window is not None else ()
         due = _setup_jobs.find(new, old, _setup_jobs.replaced_by(new, changes, seen, stopped), seen, is_proven)
-        changes = dict.fromkeys(() if is_proven else _runnable(fleet, new, due, changes), Change.START) | changes
+        changes = dict.fromkeys(() if is_proven else _runnable(new, due), Change.START) | changes
         if window is None or window.stops == (stops := services_to_stop(new, old, changes)):
             return changes, window, due
         window = MaintenancePlan(stops)
         changes = dict.fromkeys(stops, Change.START) | changes
-
-
-def _runnable(
-    fleet: FleetMirror, new: Contents, due: Mapping[str, _setup_jobs.Due], changed: Collection[str]
-) -> tuple[str, ...]:
-    """Return the due jobs that a release runs after their services. An older leader would skip an unchanged one."""
-    jobs = (job for job in due if new.parts[job].is_job and not due[job].keepers)
-    return tuple(job for job in jobs if job in changed or not fleet.lacking(REPEATS_JOBS))
 
 
 def _replaced(
@@ -375,3 +362,8 @@ async def _qualified_among(snapshot: Placements, given: Mapping[str, Part], pace
             raise Failed(f"{name}: no machine can take it: {why}; nothing was changed")
         await pace.spend(len(part.content) + 20 * len(refusals))
     return found
+
+
+def _runnable(new: Contents, due: Mapping[str, _setup_jobs.Due]) -> tuple[str, ...]:
+    """Return the due jobs that a release runs after their services."""
+    return tuple(job for job in due if new.parts[job].is_job and not due[job].keepers)

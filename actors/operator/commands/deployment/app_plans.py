@@ -16,7 +16,6 @@ from fleet.apps.replicas import instance_spec
 from fleet.troubles.costs import ONE_SERVER
 from fleet.unitfile import diff, parser
 from fleet.unitfile.dialect import unmarked
-from fleet.version import REPEATS_JOBS, UNDOES_RESTORES, refusal
 from fleet.volumes import partitions
 
 from ....pace import Pace
@@ -83,7 +82,7 @@ async def plan_of(
     warnings += await shared_names.warnings(call, draft.name, draft.new)
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
-    notes += _about_due_jobs(call, draft)
+    notes += _about_due_jobs(draft)
     if draft.maintenance is not None:
         stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
         notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")
@@ -96,7 +95,7 @@ async def plan_of(
     notes += await tunnels.notes(call, files.services.values())
     runs_job = draft.runs_job and not is_rollback
     snapshots = tuple[str, ...]()
-    if draft.room is not None and not no_snapshot and (runs_job or not fleet.lacking(UNDOES_RESTORES)):
+    if draft.room is not None and not no_snapshot:
         snapshots = data.precautions.snapshots(draft.room.ledger, runs_job)
     is_quiet = is_rollback or not warns
     if data.precautions.local and not runs_job and ONE_SERVER in await _accepted_advice.in_effect(call):
@@ -130,7 +129,7 @@ def _about_early_jobs(draft: Draft) -> Iterator[str]:
             )
 
 
-def _about_due_jobs(call: Call, draft: Draft) -> Iterator[str]:
+def _about_due_jobs(draft: Draft) -> Iterator[str]:
     """Yield a line for each job that has prepared a service which the release replaces."""
     for job, due in draft.due.items():
         units = draft.new.parts[job].units
@@ -142,9 +141,6 @@ def _about_due_jobs(call: Call, draft: Draft) -> Iterator[str]:
             if _runs_too_early(draft, job, due):
                 why = "it is not declared as a job, as with 'deploy: {mode: replicated-job}' or Type=oneshot"
                 yield _setup_jobs.about_omission(draft.name, job, due, units, why)
-        elif not due.keepers:
-            why = refusal(REPEATS_JOBS, call.fleet.lacking(REPEATS_JOBS))
-            yield _setup_jobs.about_omission(draft.name, job, due, units, why)
         elif not draft.is_proven and _runs_too_early(draft, job, due):
             yield _setup_jobs.about_omission(draft.name, job, due, units)
 

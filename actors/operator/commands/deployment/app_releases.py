@@ -40,7 +40,6 @@ from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.ingress.claims import claims_of
 from fleet.records import VolumeOperation, VolumePhase, key_of
-from fleet.version import HAS_APPLICATIONS, STARTS_FIRST
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed, Missing
 
@@ -144,7 +143,6 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
         if canceled:
             return AppPlan(name, canceled, [], 0, [])
     record = find_app(fleet, name)
-    call.fleet.require(HAS_APPLICATIONS)
     number = _rollback_target(fleet, name, record, args.to)
     new, notes = await read_earlier(call, name, number, args.old_routes)
     is_preview = bool(granted_routes(fleet.find(CloneRecord, CLONES, name)))
@@ -451,7 +449,7 @@ def _with_release(fleet: FleetMirror, draft: Draft, entry: Release, answer: AppP
     described = _with_words(entry, draft, answer)
     begun = release_history.begin(record, described, draft.waits, fetch_on, rolling_back, answer.snapshots)
     is_new = not begun.current and not entry.backup  # A restored application may rely on stopping first.
-    if is_new and begun.starts_first is None and not fleet.lacking(STARTS_FIRST):
+    if is_new and begun.starts_first is None:
         return replace(begun, starts_first=True)
     return begun
 

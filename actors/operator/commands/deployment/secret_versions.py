@@ -15,16 +15,14 @@ from brain.store import Item, Store, prefix_end
 from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import check_name, scoped
-from fleet.files.records import COUNTED_BYTES_MIN, GRACE_S, SECRET_VERSIONS, SecretOffer
+from fleet.files.records import GRACE_S, SECRET_VERSIONS, SecretOffer
 from fleet.records import SECRETS, key_of, name_in
 from fleet.sizes import format_size
 from fleet.unitfile import secrets
-from fleet.version import HOLDS_MANY_APPS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....secret_keys import Decrypt, Fingerprint
 from ..._state.secrets import KEYS_S, census_of, keys_actor, readable_value
-from ..._state.shipped_files import refuse_older_machines
 from ...access import Forbidden
 from ...app_rights import check_secret
 from ...call import Call
@@ -36,7 +34,7 @@ from .shipped import ATTEMPTS_MAX
 #: The most versions of one secret, and the most bytes of all versions in a cluster.
 VERSIONS_MAX = 100
 VERSIONS_BYTES_MAX = 256 * 1024 * 1024
-#: What a version counts for at least in an upgraded cluster, where each of 20,000 secrets must be able to have one.
+#: What a version counts for at least, so that each of 20,000 secrets can have one.
 _VERSION_BYTES_MIN = 12 * 1024
 
 
@@ -101,7 +99,7 @@ async def _check(call: Call, args: PinArguments) -> None:
         raise BadRequest(str(error)) from None
     if call.keeps_rights and not args.name.startswith(scoped(args.application, "")):
         raise Forbidden(f"{args.name} is not a secret of the application {args.application}")
-    await refuse_older_machines(call, "a version of a secret")
+    await call.fleet.wait_until_ready()
     if args.value is not None:
         await check_value(call, args.name, args.value)
 
@@ -169,10 +167,8 @@ async def _has_value(call: Call, name: str, item: Item | None, value: bytes) -> 
 
 async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None:
     """Raise :class:`Failed` if another version would exceed the limit of its secret or of the cluster."""
-
-    least = COUNTED_BYTES_MIN if call.fleet.lacking(HOLDS_MANY_APPS) else _VERSION_BYTES_MIN
     sizes = (await census_of(call)).version_sizes
-    used = sum(count * max(length, least) for length, count in sizes.items())
+    used = sum(count * max(length, _VERSION_BYTES_MIN) for length, count in sizes.items())
     remedy = f"those that no release names are removed within {GRACE_S / 60 + 1:.0f} minutes"
     if len(stored.versions) >= VERSIONS_MAX:
         raise Failed(f"secret_versions_max: {name} has {VERSIONS_MAX} versions; {remedy}")

@@ -35,12 +35,10 @@ from fleet.files.records import (
 from fleet.records import key_of
 from fleet.sizes import format_size
 from fleet.unitfile import files, names
-from fleet.version import ENCRYPTS_FILES
 from kernel.errors import BadRequest, Failed
 
 from ....secret_keys import EncryptPiece, readable_piece
 from ..._state.secrets import KEYS_S, keys_actor
-from ..._state.shipped_files import refuse_older_machines
 from ...access import Forbidden
 from ...call import Call
 from ...verbs.file import OfferArguments, PutArguments
@@ -70,7 +68,7 @@ async def offer(call: Call, args: OfferArguments) -> list[int]:
             _check_room(store, args.owner, args.size)
         return item, last_offer.mod if last_offer is not None else 0, [store.live.get(place) for place in keys]
 
-    if args.is_private and not call.fleet.lacking(ENCRYPTS_FILES):
+    if args.is_private:
         await _encrypt_stored(call, args.owner, {f"{args.owner}/{digest}" for digest in args.public})
     for _ in range(ATTEMPTS_MAX):
         item, last_offer, pieces = await call.read(read)
@@ -95,16 +93,16 @@ async def _encrypt_stored(call: Call, owner: str, public: Collection[str]) -> No
 
 
 async def _is_kept(call: Call, key: bytes, piece: Item | None, is_private: bool) -> bool:
-    """Whether a piece is stored in a form that all machines can read, and that is encrypted if it can and should be."""
+    """Whether a piece is stored and readable, and encrypted if it is private."""
     if piece is None:
         return False
     if not key_of_piece(piece.value):
-        return not is_private or bool(call.fleet.lacking(ENCRYPTS_FILES))
+        return not is_private
     try:
         await readable_piece(call.actor, key, piece.value)
     except SecretError:
         return False
-    return not call.fleet.lacking(ENCRYPTS_FILES)
+    return True
 
 
 async def put(call: Call, args: PutArguments) -> None:
@@ -123,7 +121,7 @@ async def put(call: Call, args: PutArguments) -> None:
     key = piece_key(version, args.number)
     value = args.data
     # Data that looks encrypted is encrypted too, so that no reader has to guess.
-    if (args.is_private or key_of_piece(value)) and not call.fleet.lacking(ENCRYPTS_FILES):
+    if args.is_private or key_of_piece(value):
         value = await call.ask(keys_actor(call), EncryptPiece(key, value), KEYS_S)
     if not await call.transaction([commands.created_at(archive_key, item.create)], [commands.put(key, value)]):
         raise Failed(expired)
@@ -131,7 +129,7 @@ async def put(call: Call, args: PutArguments) -> None:
 
 async def _check_owner(call: Call, owner: str) -> None:
     """Raise an error unless ``owner`` names an application, or a unit for which the caller may ship files."""
-    await refuse_older_machines(call, "File=")
+    await call.fleet.wait_until_ready()
     if "." not in owner:
         try:
             check_name(owner)

@@ -12,7 +12,6 @@ from fleet.unitfile import secrets
 from kernel.errors import Failed
 
 from ...call import Call
-from ...verb import is_unknown_verb
 from ...verbs import image as image_verbs
 from .image_hosts import STEP_S
 
@@ -38,10 +37,9 @@ async def runnable_images(call: Call, images: Iterable[str], platform: str = "")
         some = asked[first : first + _AT_ONCE]
         answers = await call.on_all([(min(voters), image_verbs.PLATFORMS_HERE(image)) for image in some], STEP_S)
         for image, answer in zip(some, answers, strict=True):
-            if not isinstance(answer, BaseException):
-                found[image] = platforms.runnable(msgspec.convert(answer, dict[str, str]), architectures)
-            elif not is_unknown_verb(answer):
+            if isinstance(answer, BaseException):
                 raise Failed(f"its platforms cannot be compared: {str(answer) or 'there was no answer'}")
+            found[image] = platforms.runnable(msgspec.convert(answer, dict[str, str]), architectures)
     return found
 
 

@@ -22,7 +22,6 @@ from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.records import key_of
 from fleet.sizes import format_size
 from fleet.unitfile.container import values
-from fleet.version import KEEPS_IMAGES
 from kernel.actor import AskTimeout
 from kernel.errors import BadRequest, CodedError, Failed, code_of
 from transport.errors import LinkLostError
@@ -109,7 +108,6 @@ async def layers(call: Call, args: LayersArguments) -> dict[str, int]:
 
 def _check_machines(call: Call, args: BeginArguments) -> list[str]:
     """Refuse an image that the cluster cannot run; returns a warning if only some machines can."""
-    call.fleet.require(KEEPS_IMAGES)
     machines = call.fleet.machines().values()
     others = sorted({one.architecture for one in machines if not manifest.runs_on(args.platform, one.architecture)})
     if not any(manifest.runs_on(args.platform, one.architecture) for one in machines):

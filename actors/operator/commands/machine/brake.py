@@ -6,7 +6,6 @@ from brain import commands
 from fleet.records import MACHINES
 from fleet.scheduling import placement
 from fleet.scheduling.site_brake import BRAKE_RELEASE, BrakeRelease
-from fleet.version import RELEASES_BRAKE
 from kernel.errors import Failed
 
 from ..._state.brake import lost_machines, shortage_without
@@ -18,7 +17,6 @@ from ...verbs.cluster import ReleaseBrakeArguments, ReleasedBrake
 async def release(call: Call, args: ReleaseBrakeArguments) -> ReleasedBrake:
     """Let the units of the machines that are lost now fail over."""
     fleet = call.fleet
-    fleet.require(RELEASES_BRAKE)
     await call.read(lambda store: None)  # Without a quorum, the mirrors would not show the losses.
     async with view_of(call) as view:
         lost = lost_machines(fleet)

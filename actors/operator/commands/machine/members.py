@@ -8,7 +8,6 @@ from brain import commands
 from brain.protocol import EXTERNAL
 from fleet.cluster import voters as electorate
 from fleet.records import ELECTORATE, VoterCount
-from fleet.version import KEEPS_STANDBY, KNOWS_EXTERNAL_STORE
 from kernel.errors import ArgosyError, BadRequest, Failed
 
 from ....replica.messages import NO_LEADER, ChangeConfig, TransferLeadership
@@ -50,7 +49,6 @@ async def voters(call: Call, args: VotersArguments) -> VoterList:
 
 async def _change_second_vote(call: Call, change: str, name: str) -> None:
     """Give or take the vote of one of two members.  The voter manager leaves both states alone."""
-    call.fleet.require(KEEPS_STANDBY)
     status = await call.status()
     members = {*status.voters, *status.learners}
     machine = call.fleet.find_machine(name)
@@ -75,7 +73,6 @@ async def move_store(call: Call, args: StoreArguments) -> dict[str, str]:
     """Move the log and the vote to another store, without interrupting the cluster."""
     if args.to not in STORES:
         raise BadRequest(f"store: one of {', '.join(STORES)}, not {args.to!r}")
-    call.fleet.require(KNOWS_EXTERNAL_STORE)
     status = await call.status()
     if status.external != (args.to == EXTERNAL):
         if args.to == EXTERNAL:

@@ -8,7 +8,6 @@ from fleet.conflicts import Kind, Request
 from fleet.records import REBALANCE, PlannedMove, RebalancePlan
 from fleet.scheduling import placement, relocation
 from fleet.scheduling.placement import Placements
-from fleet.version import KNOWS_SITES
 from kernel.errors import BadRequest, Failed
 
 from ....pace import Pace
@@ -35,8 +34,6 @@ async def rebalance(call: Call, args: RebalanceArguments) -> Rebalance:
     name = call.fleet.machine_name
     if not 1 <= per_minute <= PER_MINUTE_MAX:
         raise BadRequest(f"--per-minute: 1 to {PER_MINUTE_MAX}, not {per_minute}")
-    if args.sites:
-        call.fleet.require(KNOWS_SITES)
     moves = await (_moves_between_sites(call) if args.sites else _evening_moves(call))
     services = await unadopted_services(call) if args.sites else []
     steps = [commands.put(ADOPTED, b"")] if args.sites else []
@@ -56,7 +53,7 @@ async def _evening_moves(call: Call) -> list[PlannedMove]:
             if move is not None and not missing_secrets(call.fleet, move.unit, move.source):
                 moves.append(move)
             await pace.count(len(view.state.machines))
-        if view.state.sites().are_ranked and not call.fleet.lacking(KNOWS_SITES):
+        if view.state.sites().are_ranked:
             moves += await _spreading_moves(call, view.state, {move.unit for move in moves})
     return moves
 

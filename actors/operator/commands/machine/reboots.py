@@ -11,7 +11,6 @@ from fleet.troubles.report import some
 from fleet.updates import rounds, versions
 from fleet.updates.order import leader_last
 from fleet.updates.rounds import CANCEL, ROUND, Cluster, RebootRound
-from fleet.version import REBOOTS_MACHINES, WEIGHS_EVIDENCE
 from kernel.errors import BadRequest, Failed
 
 from ....leader.scheduling.running_work import InterruptedWork
@@ -132,7 +131,6 @@ async def cancel(call: Call, _: Arguments) -> RoundStatus:
 
 async def _update_now(call: Call) -> RoundStatus:
     """Let the machines look for security updates and install them, without waiting for a window."""
-    call.fleet.require(WEIGHS_EVIDENCE)
     current, revision, cluster = await _read(call)
     if not cluster.policy.security_updates:
         raise Failed("security updates are disabled; 'argosy machine updates enable' enables them")
@@ -163,7 +161,6 @@ def _chosen(call: Call, args: RebootArguments) -> list[str]:
     fleet = call.fleet
     if args.all == bool(args.machines):
         raise BadRequest("name the machines to reboot, or use --all")
-    fleet.require(REBOOTS_MACHINES)
     if args.all:
         return sorted(fleet.machines(), key=fleet.machine_name)
     return list(dict.fromkeys(map(fleet.find_machine, args.machines)))

@@ -8,7 +8,6 @@ from brain import commands
 from fleet.cluster.grace import GRACE, GRACE_S_MAX, GracePeriod
 from fleet.cluster.stalls import STALLS, StallRecord
 from fleet.records import ALIVE, key_of
-from fleet.version import JUDGES_STALLS
 from kernel.errors import BadRequest, Failed
 
 from ...call import Call
@@ -24,7 +23,6 @@ async def stall_grace(call: Call, args: StallGraceArguments) -> StallGrace:
     if args.grace_s is not None:
         if not 0 <= args.grace_s <= GRACE_S_MAX:
             raise BadRequest(f"the grace period must be between 0 and {GRACE_S_MAX:g} s, not {args.grace_s:g} s")
-        call.fleet.require(JUDGES_STALLS)
         await call.change(commands.put(GRACE, GracePeriod(args.grace_s).dump()))
     item = await call.read(lambda store: store.live.get(GRACE))
     return StallGrace((GracePeriod.load(item.value) if item is not None else GracePeriod()).seconds)
@@ -36,7 +34,6 @@ async def end_grace(call: Call, args: EndGraceArguments) -> EndedGrace:
     name = call.fleet.machine_name(machine)
     key = key_of(STALLS, machine)
     deadline = call.actor.now() + args.within
-    call.fleet.require(JUDGES_STALLS)
     lease = 0
     while (item := await call.read(lambda store: store.live.get(key))) is not None and lease in (0, item.lease):
         lease = item.lease

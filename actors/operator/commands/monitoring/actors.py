@@ -95,10 +95,10 @@ async def _transfer(call: Call, path: str, to: str) -> None:
     successor = _voter(call, status, to) if to else ""
     machine = _machine(call, path)
     name = call.fleet.machine_name(machine)
-    if status.leader != machine and path.endswith("/raft"):  # A host of 0.10.0 would report success.
+    if status.leader != machine and path.endswith("/raft"):
         remedy = f"send it to {status.name_of(status.leader)}/raft" if status.leader else "no leader is known"
         raise BadRequest(f"{name} does not lead, so it cannot transfer the leadership; {remedy}")
-    if machine != call.host.machine:  # It gets the full ID, because a host of 0.10.0 understands nothing else.
+    if machine != call.host.machine:
         await call.on(machine, actor_verbs.ASK(path=path, message={"type": "TransferLeadership", "to": successor}))
         return
     if status.voters == [machine]:

@@ -29,7 +29,6 @@ from fleet.troubles.open_keys import of_listeners
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
 from fleet.troubles.survival import Obstacle
 from fleet.troubles.trouble import Kind, Troubles, deploy_again
-from fleet.version import TENDS_STORAGE
 from kernel.errors import ArgosyError
 
 from ....pace import Pace
@@ -76,8 +75,6 @@ from .troubles import list_troubles, low_disks
 #: Seconds to wait for the first figures of hosts that have just started, and between two looks.
 FIGURES_S = SAMPLE_S + 1.0
 AGAIN_S = 0.5
-#: The versions whose hosts do not check themselves.
-_RETICENT = ("0.1.0", "0.2.0")
 #: The checks that rest on the stored records.
 _OF_RECORDS = (Check.VERSIONS, Check.CERTIFICATES, Check.BACKUPS, Check.HEALTH_CHECKS)
 
@@ -274,12 +271,10 @@ async def _check_machines(
     findings.add(advice.of_ingresses(await _default_ingresses(call, machines)))
     await _note_dns_provider(call, findings)
     findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
-    if older := [record.name for record in machines.values() if record.argosy in _RETICENT]:
-        findings.skip(Check.MACHINES, f"{some(older)}: their older version of Argosy reports only some problems")
     deadline = call.actor.now() + FIGURES_S
     while True:
         low, unseen = await low_disks(call, troubles.troubles)
-        due = (m for m in unseen if fleet.is_alive(m) and m in machines and machines[m].argosy not in _RETICENT)
+        due = (m for m in unseen if fleet.is_alive(m) and m in machines)
         if fleet.last_seen_s or call.actor.now() > deadline or not any(due):
             break
         await call.actor.sleep(AGAIN_S)
@@ -322,7 +317,7 @@ async def _check_units(call: Call, findings: Findings) -> None:
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call, findings.application))
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))
-    if storage is not None and storage.default_sync is None and not call.fleet.lacking(TENDS_STORAGE):
+    if storage is not None and storage.default_sync is None:
         findings.add([advice.slow_default()])
     findings.made(Check.CERTIFICATES, await losses.void_grants(call))
     services = await precautions.survey(call, findings.application)

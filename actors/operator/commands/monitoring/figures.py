@@ -211,7 +211,7 @@ async def _ask(
         await call.actor.sleep(0)
     if missing := sorted(map(fleet.machine_name, set(machines) - {machine for machine, _ in parts})):
         more = f" and {len(missing) - NAMES_MAX} more" if missing[NAMES_MAX:] else ""
-        notices.append(f"no usage data from {', '.join(missing[:NAMES_MAX])}{more}: lost, silent or older than 0.3.0")
+        notices.append(f"no usage data from {', '.join(missing[:NAMES_MAX])}{more}: lost or silent")
     return parts
 
 

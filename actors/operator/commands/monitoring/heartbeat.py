@@ -8,11 +8,9 @@ from brain import commands
 from fleet.notify.heartbeat import HEARTBEAT, HEARTBEAT_SECRET, Heartbeat, HeartbeatStatus, State, check_url
 from fleet.notify.port import Outcome
 from fleet.records import SECRETS, key_of
-from fleet.version import REPORTS_OUTAGES, require
 from kernel.errors import BadRequest, Failed
 
 from ....leader.monitoring.heartbeat import ShowHeartbeat
-from ....replica.distance import stored_machines
 from ....secret_keys import Encrypt
 from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.supplied_secrets import read_supplied
@@ -33,7 +31,6 @@ async def set_heartbeat(call: Call, args: HeartbeatArguments) -> HeartbeatStatus
         check_url(url)
     except ValueError as error:
         raise BadRequest(str(error)) from None
-    require(REPORTS_OUTAGES, await call.read(stored_machines))
     outcome: Outcome = await call.actor.outcome(partial(sender_of(call).ping, url))
     if outcome.error:
         machine = call.fleet.machine_name(call.host.machine)

@@ -12,7 +12,6 @@ from fleet.monitoring.listener import METRICS, MetricsConfig
 from fleet.network.ranges import bridge_address
 from fleet.network.records import CONFIG, SUBNETS, SubnetRecord
 from fleet.records import key_of
-from fleet.version import SERVES_METRICS
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import host_of, join_host_port
 
@@ -43,7 +42,6 @@ def checked(
     call: Call, before: MetricsConfig, port: int | None, allow: Sequence[str] | None, has_network: bool
 ) -> MetricsConfig:
     """Return the changed settings, or refuse them."""
-    call.fleet.require(SERVES_METRICS)
     try:
         config = listener.changed(before, port, allow)
     except ValueError as error:

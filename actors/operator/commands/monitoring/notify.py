@@ -28,12 +28,10 @@ from fleet.notify.records import (
 )
 from fleet.notify.services import service_of
 from fleet.records import SECRETS, key_of, name_in
-from fleet.version import NOTIFIES, require
 from kernel._defects import report_if_defect
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....notify_urls import read_url
-from ....replica.distance import stored_machines
 from ....secret_keys import Encrypt
 from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.supplied_secrets import read_supplied
@@ -110,7 +108,6 @@ async def add(call: Call, args: AddArguments) -> Added:
         raise BadRequest(str(error)) from None
     if args.name:
         _checked(args.name)
-    require(NOTIFIES, await call.read(stored_machines))
     checked = await _send(call, args.url, None)
     if checked.error:
         raise BadRequest(checked.error)

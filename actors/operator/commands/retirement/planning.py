@@ -5,7 +5,6 @@ from __future__ import annotations
 from fleet.records import BY_UPDATER
 from fleet.retirement.records import Blocker, Plan
 from fleet.troubles.trouble import argosy
-from fleet.version import RETIRES_MACHINES
 from fleet.volumes import host_paths, kept
 from kernel.errors import BadRequest, Failed
 
@@ -59,7 +58,6 @@ def _check_arguments(fleet: FleetMirror, args: RetireArguments, machine: str, de
     if not fleet.is_alive(machine):
         remove = argosy("machine", "remove", name)
         raise Failed(f"{name} is lost, so nothing can be moved off it; start it, or give it up with '{remove}'")
-    fleet.require(RETIRES_MACHINES)
 
 
 def _work_in_progress(fleet: FleetMirror, machine: str) -> list[Blocker]:

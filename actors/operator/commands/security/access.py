@@ -10,7 +10,6 @@ from brain.store import Store, prefix_end
 from fleet.apps.project import ProjectError, check_name
 from fleet.cluster._standby import servers
 from fleet.records import ACCESS, AUDIT, REFUSALS, Access, AuditEntry, Role, key_of, name_in
-from fleet.version import HAS_APPLICATIONS, HAS_PREVIEWS, KNOWS_ROLES
 from kernel.errors import BadRequest, Failed, Missing
 from transport.handshake import CLIENT
 from transport.identity import CannotSignError
@@ -49,11 +48,6 @@ async def grant(call: Call, args: GrantArguments) -> GrantedCertificate | dict[s
     if name == FOUNDER:
         raise BadRequest(f"{FOUNDER} is the name in the cluster's first certificate; choose another")
     asked = _asked(args, call.wall())
-    call.fleet.require(KNOWS_ROLES)
-    if asked.applications:
-        call.fleet.require(HAS_APPLICATIONS)
-    if asked.previews:
-        call.fleet.require(HAS_PREVIEWS)
     if request is not None and authority is None:
         raise BadRequest("this cluster runs without TLS and has no certificates; --token gives access to its HTTP API")
     if request is not None and authority is not None and not authority.can_sign:

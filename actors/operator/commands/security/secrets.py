@@ -18,7 +18,6 @@ from fleet.images.logins import LOGINS_MAX, Login
 from fleet.rebuild.records import RECOVERY_KEY_SAVED
 from fleet.records import CURRENT_KEY, SECRETS, CurrentKey, key_of, name_in
 from fleet.unitfile import secrets
-from fleet.version import LOGS_IN_BY_PATH
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....pace import Pace
@@ -76,8 +75,6 @@ async def _change_login(call: Call, args: SecretArguments, login: Login | None) 
     """Store or delete one of a registry's logins."""
     name = args.stored_name()
     path = logins.split(args.registry)[1]
-    if path and login is not None:
-        call.fleet.require(LOGS_IN_BY_PATH)
     item = await call.read(lambda store: store.live.get(key_of(SECRETS, name)))
     known = await _logins(call, name, item)
     if login is None and path not in known and (known or path or item is None):

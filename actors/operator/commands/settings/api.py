@@ -8,7 +8,6 @@ from fleet.apps.data_jobs import WHOLE_CLUSTER
 from fleet.cluster.limits import APPS_MAX
 from fleet.settings import model
 from fleet.settings.spelling import masked
-from fleet.version import APPLIES_SETTINGS
 from kernel.errors import BadRequest
 
 from ....pace import Pace
@@ -47,7 +46,6 @@ def _without_password(backup: model.BackupSettings | None) -> model.BackupSettin
 async def plan(call: Call, args: PlanArguments) -> SettingsPlan:
     """Return the commands that give the cluster these settings, after the checks that need no change."""
     await call.fleet.wait_until_ready()
-    call.fleet.require(APPLIES_SETTINGS)
     wanted = args.settings
     planner = Planner(call)
     if len(wanted.applications) > APPS_MAX:

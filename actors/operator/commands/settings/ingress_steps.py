@@ -145,7 +145,7 @@ async def plan_records(planner: Planner, current: model.RecordSettings | None, w
         list(new.names), list(new.zones), new.provider, ttl=new.ttl, trust_provider=bool(new.trust_provider)
     )
     zones = ingress_dns.checked_settings(planner.call, args).zones
-    if current is not None:  # an export leaves the default out, so that earlier versions can read it
+    if current is not None:  # an export leaves the default out
         current = replace(current, trust_provider=bool(current.trust_provider))
     changed = differences(current, replace(new, names=tuple(sorted(zones)), zones=tuple(sorted({*zones.values()}))))
     if await planner.new_credential(DNS_SECRET, wanted.credentials_secret, "provider" not in changed):

@@ -235,7 +235,7 @@ class StoredSettings:
             close_ports=tuple(choice.subject for choice in chosen if choice.kind == choices.Kind.CLOSED_PORT) or None,
             volumes=self._volumes_of(name),
             keep_releases=record.keep,
-            release_order="stop-first" if record.starts_first is False else None,  # Clients before 0.9.0 refuse it.
+            release_order="stop-first" if record.starts_first is False else None,  # The default is left out.
             maintenance_page=page.html,
             retry_after=page.retry_after_s,
             backup=self._backup(name),

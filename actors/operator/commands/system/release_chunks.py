@@ -1,4 +1,4 @@
-"""Commands about the chunks of releases on this machine: clients upload them, and hosts of 0.2.0 download them."""
+"""Commands about the chunks of releases on this machine."""
 
 from __future__ import annotations
 

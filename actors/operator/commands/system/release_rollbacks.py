@@ -6,7 +6,7 @@ import msgspec
 
 from fleet.records import UPDATES, UpdateStatus
 from fleet.updates._newer_settings import LISTED_MAX
-from fleet.version import NAMED_MAX, ROLLS_BACK_SYSTEMS, sort_key
+from fleet.version import NAMED_MAX, sort_key
 from kernel.boot_record import Rollback
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -42,7 +42,6 @@ async def roll_back(call: Call, args: RollbackArguments) -> OrderedRollbacks:
         raise BadRequest("--force does not apply to --cancel")
     await call.fleet.wait_until_ready()
     machines = await _of_rollout(call, args) if args.all else _named(call, args.machines)
-    call.fleet.require(ROLLS_BACK_SYSTEMS, *machines)
     if args.cancel:
         return OrderedRollbacks(await _order(call, dict.fromkeys(machines, ""), is_forced=False))
     versions = await _check(call, list(machines), args.force)

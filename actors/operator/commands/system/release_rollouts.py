@@ -12,7 +12,6 @@ from fleet.records import ALIVE, ROLLOUTS_OF_RELEASES, UPDATES, ReleaseRollout, 
 from fleet.updates import ceph_change, release, waves
 from fleet.updates.order import canary_first
 from fleet.updates.release import ReleaseError
-from fleet.version import JUDGES_UPDATES
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....leader.updates.standings import ask_standings
@@ -49,12 +48,12 @@ async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
 
 
 async def _first_machines(call: Call, channel: Channel, version: str, plan: waves.Plan) -> tuple[str, ...]:
-    """Return the canaries and their followers, unless they are the usual ones, or a machine would not heed them."""
+    """Return the canaries and their followers, unless they are the usual ones."""
     usual = waves.order(list(updates_of(channel.name, call.fleet.items(UPDATES))), version)
     standings = await ask_standings(call.actor)
     alive = [machine for machine in usual if machine in standings]
     ordered = canary_first(alive, standings, max(plan.canaries, 1))
-    if ordered == alive or call.fleet.lacking(JUDGES_UPDATES):
+    if ordered == alive:
         return ()
     return tuple(ordered[: plan.canaries + _FOLLOWERS_MAX])
 

@@ -11,7 +11,6 @@ from brain.store import Item
 from fleet.records import UPDATE_POLICY
 from fleet.updates import policy as update_policy
 from fleet.updates.policy import Policy
-from fleet.version import REBOOTS_MACHINES
 from kernel.boot_record import BootRecord
 from kernel.errors import BadRequest
 
@@ -31,8 +30,6 @@ async def policy(call: Call, args: PolicyArguments) -> Policy:
         changed = update_policy.policy({**known, **given})
     except ValueError as error:
         raise BadRequest(str(error)) from None
-    if given.get("security_updates"):
-        call.fleet.require(REBOOTS_MACHINES)
     if given:
         await call.change(commands.put(UPDATE_POLICY, changed.dump()))
     return changed

@@ -56,7 +56,7 @@ async def _worst(call: Call, question: Command) -> list[Interruption]:
     machines = [name_in(SERVING, key) for key in serving][:_ASKED_MAX]
     found: list[Interruption] = []
     for answer in await call.on_all([(machine, question) for machine in machines], _ANSWER_S):
-        with suppress(msgspec.ValidationError):  # It has not answered, or has an earlier version.
+        with suppress(msgspec.ValidationError):  # It has not answered.
             found += msgspec.convert(answer, list[Interruption])
     by_route: dict[str, list[Interruption]] = {}
     for one in found:

@@ -20,7 +20,6 @@ from fleet.records import MACHINES, SECRETS, UNITS, Desired, MachineRecord, Reco
 from fleet.steering.records import ELECTION, SECRETS_PREFIX, STEERING
 from fleet.troubles.machines import SILENT_INGRESS
 from fleet.unitfile import parser, readings
-from fleet.version import HAS_INGRESS
 from kernel.errors import BadRequest, Failed
 
 from ....replica.messages import TIMED_OUT, ReplicaError
@@ -46,7 +45,6 @@ _KEYS = CONFIG, key_of(UNITS, UNIT), FRONT, FLOATING, key_of(UNITS, FLOATING_UNI
 async def enable(call: Call, args: EnableArguments) -> list[ProxyRow]:
     """Store the settings and HAProxy's unit, and wait until it serves or cannot start on each of its machines."""
     await call.fleet.wait_until_ready()
-    call.fleet.require(HAS_INGRESS)
     args = await _with_token(call, args)
     config = await _store(call, args)
     deadline = call.actor.now() + args.within

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from fleet.ingress.records import IngressConfig
 from fleet.records import SECRETS, key_of
-from fleet.version import EXTENDS_ACME
 from kernel.errors import BadRequest, Missing
 
 from ...call import Call
@@ -37,7 +36,6 @@ async def with_credentials(
     kept = stored if stored.acme == config.acme else replace(stored, acme_eab_id="")
     for setting, (needed, pattern, meaning) in _SETTINGS.items():
         if given := getattr(args, setting):
-            call.fleet.require(EXTENDS_ACME)
             if not re.fullmatch(pattern, given, re.ASCII):
                 raise BadRequest(f"{_option(setting)}: expected {meaning}")
             if not getattr(config, needed):

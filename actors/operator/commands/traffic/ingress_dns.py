@@ -12,7 +12,6 @@ from fleet.steering import dns
 from fleet.steering.election import staying
 from fleet.steering.ports import DnsJob, Obstacle, RecordSet, SteeringError
 from fleet.steering.records import DNS_SECRET, DNS_SETTINGS, DNS_STATE, UNCONFIRMED, DnsSettings, DnsState
-from fleet.version import STEERS_VISITORS
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.steering import inspect_all, read_secret
@@ -58,7 +57,6 @@ async def _credentials(call: Call, stored: DnsSettings | None, args: DnsArgument
 async def enable(call: Call, args: DnsArguments) -> DnsChange:
     """Show how the records change, and unless it is a dry run, hand them to the leader and wait for its update."""
     await call.fleet.wait_until_ready()
-    call.fleet.require(STEERS_VISITORS)
     settings = checked_settings(call, args)
     stored = await call.read(Steering)
     healthy = {machine: stored.candidates[machine] for machine in staying(stored.candidates)}

@@ -37,7 +37,6 @@ from fleet.steering.records import (
     Holder,
     Provider,
 )
-from fleet.version import STEERS_VISITORS
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import is_loopback
 
@@ -109,7 +108,6 @@ async def change_election(
             needed = "--floating-command" if provider == Provider.COMMAND else "--floating-address"
             raise BadRequest(f"--floating-provider {provider} needs {needed}")
         return ElectionChange(without_vrrp, removal)
-    call.fleet.require(STEERS_VISITORS)
     election = _election(call, before, Provider(provider), shared, args)
     return ElectionChange(without_vrrp, await _steps(call, stored, election, config, args))
 

@@ -50,6 +50,6 @@ async def list_entrances(call: Call, _: Arguments) -> list[Entrance]:
     found = []
     for (name, address, _machine), answer, said in zip(asked, answers[::2], answers[1::2], strict=True):
         firewall = next((kind for kind in FirewallKind if kind == said), FirewallKind.UFW)
-        with suppress(msgspec.ValidationError):  # no such ports, or a silent or older host, which other checks report
+        with suppress(msgspec.ValidationError):  # no such ports, or a silent host, which other checks report
             found.append(Entrance(name, address, msgspec.convert(answer, _Ports), firewall))
     return found

@@ -14,7 +14,6 @@ from fleet.ingress.records import IngressConfig
 from fleet.ingress.settings import is_selected
 from fleet.records import SECRETS, key_of
 from fleet.unitfile.secrets import check_name
-from fleet.version import FACES_INTERNET
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import FLOATING_ADDRESS, ReadHolding
@@ -37,10 +36,7 @@ def front_of(call: Call, item: Item | None, args: EnableArguments) -> Front | No
         if not 0 <= args.stop_notice_s <= STOP_NOTICE_S_MAX:
             raise BadRequest(f"--stop-notice: from 0 to {STOP_NOTICE_S_MAX} seconds")
         front = replace(front, stop_notice_s=args.stop_notice_s)
-    if front == Front():
-        return None
-    call.fleet.require(FACES_INTERNET)
-    return front
+    return None if front == Front() else front
 
 
 async def floating_of(call: Call, item: Item | None, config: IngressConfig, args: EnableArguments) -> Floating | None:
@@ -54,7 +50,6 @@ async def floating_of(call: Call, item: Item | None, config: IngressConfig, args
         raise BadRequest(str(error)) from None
     if not (floating.addresses or floating.command):
         return None
-    call.fleet.require(FACES_INTERNET)
     machines = {}
     for machine, record in call.fleet.machines().items():
         if (host := floats.peer_host(record)) in floating.addresses:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from fleet.ingress.records import SERVING
 from fleet.ingress.request_log import REQUESTS_MAX, STATUS_PATTERN, Request, Search
 from fleet.records import name_in
-from fleet.version import LOGS_REQUESTS, lacking, refusal
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import INGRESS, FindRequests
@@ -65,8 +64,6 @@ async def show(call: Call, args: LogsArguments) -> Logs:
         try:
             logs.requests += [replace(one, machine=name) for one in msgspec.convert(answer, list[Request])]
         except msgspec.ValidationError:  # an error, or nonsense from an agent
-            older = lacking(LOGS_REQUESTS, fleet.machines().values(), [name])
-            cause = refusal(LOGS_REQUESTS, older) if older else str(answer)[:200]
-            logs.problems.append(f"the requests of {name} are missing: {cause}")
+            logs.problems.append(f"the requests of {name} are missing: {str(answer)[:200]}")
     logs.requests = sorted(logs.requests, key=lambda request: request.time)[-search.limit :]
     return logs

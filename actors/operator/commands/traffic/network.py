@@ -26,7 +26,6 @@ from fleet.network.subnets import load_peer
 from fleet.reach.tunnels import GROUP_MAX
 from fleet.records import MachineRecord, key_of
 from fleet.troubles.broken_paths import broken_tunnels
-from fleet.version import ADDS_SUBNETS, HAS_NETWORK, is_older
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import host_of
 from kernel.problems import PROBLEM_CHARS_MAX
@@ -52,7 +51,6 @@ POLL_S_PER_MACHINE = 0.0005
 #: Seconds for which a machine's problem may still be that of the previous configuration.
 SETTLE_S = 10.0
 LEFT_ALONE = "its host is not root, has a loopback address for --transport, or has private-network = false"
-MISSES_FURTHER = f"it reaches no container in a further subnet; upgrade it to Argosy {ADDS_SUBNETS}"
 _IN_USE = f"containers use the present ranges; only widen the ranges, or first {STOP_CONTAINERS}"
 
 
@@ -71,11 +69,6 @@ async def status(call: Call, _: Arguments) -> list[NetworkRow]:
         return []
     config = NetworkConfig.load(items[CONFIG].value)
     rows = [_row(call, config, items, machine, record) for machine, record in call.fleet.machines().items()]
-    if any(row.further_subnets for row in rows):
-        machines = call.fleet.machines()
-        for row in rows:
-            if row.state == "ready" and is_older(machines[row.id].argosy, ADDS_SUBNETS):
-                row.detail = MISSES_FURTHER
     return sorted(rows, key=lambda row: row.machine)
 
 
@@ -93,9 +86,6 @@ def _row(
     elif not call.fleet.is_alive(machine):
         state = "lost"
         detail = ""
-    elif is_older(record.argosy, HAS_NETWORK):
-        state = "off"
-        detail = f"it has Argosy {record.argosy}"
     elif problem:
         state = "failed"
         detail = problem
@@ -125,7 +115,7 @@ def _row(
 
 
 async def further_units(call: Call, _: Arguments) -> list[str]:
-    """Return the units whose containers are in further subnets, which hosts before 0.11.0 do not reach."""
+    """Return the units whose containers are in further subnets."""
     return await units_in_further_subnets(call)
 
 
@@ -197,7 +187,6 @@ def _contains(outer: str, inner: str) -> bool:
 def _participants(call: Call, config: NetworkConfig) -> list[str]:
     """The live machines that will take part; raises :class:`Failed` if the cluster cannot have this network."""
     records = call.fleet.machines()
-    call.fleet.require(HAS_NETWORK)
     willing = [machine for machine, record in records.items() if record.manages_network]
     if len(willing) > (count := len(subnets_of(config.container_range))):
         raise Failed(f"--container-range {config.container_range} has {count} subnets, for {len(willing)} machines")

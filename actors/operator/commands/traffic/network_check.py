@@ -14,12 +14,11 @@ from kernel.errors import BadRequest, Failed
 from ....network.attachments import ATTACHMENTS
 from ....network.overlay import NETWORK_ACTOR, NOT_ENABLED, PROBLEM, Reconcile
 from ....network.service_names import TRANSLATION
-from ..._state._further_subnets import units_in_further_subnets
 from ...arguments import Arguments
 from ...call import Call
 from ...verbs import network as network_verbs
 from ...verbs.network import CheckArguments, NetworkRow, TargetsArguments
-from .network import MISSES_FURTHER, overlay_of, status
+from .network import overlay_of, status
 
 #: Seconds that a machine has to open its probe, and to test its paths.
 PREPARE_S = 15.0
@@ -53,12 +52,9 @@ async def check(call: Call, args: CheckArguments) -> list[CheckRow]:
     asked = [row for row in chosen if row.state not in ("off", "lost")]
     answers = await call.on_all([(row.id, network_verbs.PREPARE_CHECK_HERE()) for row in asked], PREPARE_S)
     targets: dict[str, Target] = {}
-    is_cut_off = any(row.detail == MISSES_FURTHER for row in asked) and bool(await units_in_further_subnets(call))
     for row, answer in zip(asked, answers, strict=True):
         if isinstance(answer, Exception):
             rows.append(CheckRow(row.machine, "", Step.SETUP, Result.FAILED, str(answer)))
-        elif is_cut_off and row.detail == MISSES_FURTHER:
-            rows.append(CheckRow(row.machine, "", Step.SETUP, Result.FAILED, row.detail))
         else:
             rows.append(CheckRow(row.machine, "", Step.SETUP, Result.OK, ""))
             targets[row.id] = Target(row.machine, row.subnet, answer is True)

@@ -7,14 +7,12 @@ from functools import partial
 import msgspec
 
 from brain.store import Item, Store
-from fleet.ingress import offers
 from fleet.ingress.certificates import CERTIFICATES, CertificateRecord, Source, names_for
 from fleet.ingress.claims import Claim, record_of
 from fleet.ingress.records import CONFIG, ROUTES, SERVING, IngressConfig, RouteRecord
 from fleet.ingress.servers import target
 from fleet.records import ENDPOINTS, UNITS, EndpointRecord, key_of, name_in
 from fleet.unitfile.ingress.routes import TLS, Tls, host_of
-from fleet.version import KNOWS_NEW_KEYS
 from kernel.errors import Failed
 from kernel.host_port import join_host_port
 
@@ -73,7 +71,6 @@ async def list_routes(call: Call, args: ingress_verbs.ListArguments) -> Listing:
     covered = await _covered_by_operator(call)
     pace = Pace(call.actor)
     rows: list[RouteRow] = []
-    older = [name for name in call.fleet.lacking(KNOWS_NEW_KEYS) if name in reached]
     index = call.fleet.index(RouteIndex)
     await index.refresh(pace)
     routes = index.routes_after(args.after)
@@ -108,8 +105,6 @@ async def list_routes(call: Call, args: ingress_verbs.ListArguments) -> Listing:
                 row.problems.append(f"HAProxy does not have it yet on {', '.join(lacking)}")
             if row.tls == Tls.ACME and not config.acme:
                 row.problems.append("tls=acme has no effect until you run 'argosy ingress enable --acme URL'")
-        if older and any(offers.is_marked(one.routes[route]) for one in offered):
-            row.problems.insert(0, f"its unit's routes need Argosy {KNOWS_NEW_KEYS}; upgrade {', '.join(older)}")
         row.options = record.options.summary()
         if other := [one.unit for one in claims if record.admits(one.service) and one.options != record.options]:
             row.problems.append(f"{min(other)} gives it other options than those in effect; its units must agree")

@@ -15,7 +15,6 @@ from fleet.apps.project import NAME_CHARS_MAX
 from fleet.apps.records import APPS, AppRecord, Change, owner_of
 from fleet.records import MOVES, STATES, UNITS, Move, key_of, load_moves
 from fleet.unitfile import names
-from fleet.version import FINDS_LOGS, is_older
 from kernel.errors import BadRequest, Missing
 
 from ....pace import TURN_RECORDS, Pace
@@ -125,11 +124,9 @@ async def _known(call: Call, pattern: str) -> list[str]:
 async def _search(call: Call, found: Sources, units: list[str], patterns: list[str], only: str) -> None:
     """Ask all machines, or ``only`` one, for logs of units and of patterns; the store knows only their last moves."""
     fleet = call.fleet
-    machines = {machine: record for machine, record in fleet.machines().items() if only in ("", machine)}
-    older = [machine for machine, record in machines.items() if is_older(record.argosy, FINDS_LOGS)]
-    asked = [machine for machine in machines if machine not in older]
-    answers = await ask_machines(call, [(machine, unit_verbs.FIND_LOGS_HERE(units + patterns)) for machine in asked])
-    logged = {m: _names_in(answer) for m, answer in zip(asked, answers, strict=True) if isinstance(answer, list)}
+    machines = [machine for machine in fleet.machines() if only in ("", machine)]
+    answers = await ask_machines(call, [(machine, unit_verbs.FIND_LOGS_HERE(units + patterns)) for machine in machines])
+    logged = {m: _names_in(answer) for m, answer in zip(machines, answers, strict=True) if isinstance(answer, list)}
     for machine, there in logged.items():
         matched = [unit for pattern in patterns for unit in _matching(there, pattern)]
         found.names |= {f"{unit}@{machine}" for unit in (*there.intersection(units), *matched)}
@@ -139,9 +136,6 @@ async def _search(call: Call, found: Sources, units: list[str], patterns: list[s
                 found.names.add(f"{unit}@{machine}")
             elif f"{unit}@{machine}" not in found.names:
                 found.notices.append(f"{unit} on {fleet.machine_name(machine)}: the machine has not kept its log")
-    guesses = {f"{unit}@{machine}" for unit in units for machine in older if fleet.is_alive(machine)}
-    if len(found.names | guesses) <= LOG_SOURCES_MAX:  # machines that cannot search are asked for each log
-        found.names |= guesses
     unsearched = [
         machine
         for machine in machines
@@ -150,7 +144,7 @@ async def _search(call: Call, found: Sources, units: list[str], patterns: list[s
     if unsearched:
         shown = sorted(map(fleet.machine_name, unsearched))
         listed = ", ".join(shown[:NAMES_MAX]) + (f" and {len(shown) - NAMES_MAX} more" if shown[NAMES_MAX:] else "")
-        found.notices.append(f"not searched for earlier lines, because lost, silent or older than 0.3.0: {listed}")
+        found.notices.append(f"not searched for earlier lines, because lost or silent: {listed}")
 
 
 def _names_in(answer: list[object]) -> set[str]:

@@ -38,7 +38,7 @@ class LogReply(Struct, omit_defaults=True):
     position: str
     lines: list[LogRow]
     notices: list[str] = []
-    is_filtered: bool = False  # by ``until`` and ``grep``, which a host of version 0.2.0 ignores
+    is_filtered: bool = False  # by ``until`` and ``grep``; a host of 0.11.0 drops the lines of a search without it
 
 
 async def show_logs(call: Call, args: LogsArguments) -> Logs:
@@ -76,7 +76,8 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
         unit, _, machine = source.rpartition("@")
         stream = LogStream(unit, call.fleet.machine_name(machine), source, args.after.get(source, ""), [])
         if not isinstance(answer, Exception):
-            _fill(stream, msgspec.convert(answer, LogReply), args)
+            page = msgspec.convert(answer, LogReply)
+            stream.position, stream.lines, stream.notices = page.position, page.lines, page.notices
         elif args.grep and code_of(answer) == BadRequest.code:
             raise BadRequest(str(answer))
         else:
@@ -97,18 +98,6 @@ def _check_filter(args: LogsArguments | LogArguments) -> None:
         raise BadRequest("since and until must be Unix timestamps in seconds")
     if len(args.grep) > GREP_CHARS_MAX or "\n" in args.grep or "\0" in args.grep:
         raise BadRequest(f"--grep: expected one line of at most {GREP_CHARS_MAX} characters; write alternatives as a|b")
-
-
-def _fill(stream: LogStream, page: LogReply, args: LogsArguments) -> None:
-    if args.grep and not page.is_filtered:
-        stream.position = stream.position or page.position
-        stream.notices = ["not searched: the machine has version 0.2.0; read its log without --grep"]
-    else:
-        stream.position = page.position
-        stream.notices = page.notices
-        stream.lines = [line for line in page.lines if not 0 < args.until < line.time]
-        if len(stream.lines) < len(page.lines) and not args.after:  # it has sent its last lines, whatever their time
-            stream.notices = ["lines may be missing: the machine has version 0.2.0; use --until with --since or --all"]
 
 
 def _why_silent(fleet: FleetMirror, machine: str, error: Exception) -> str:

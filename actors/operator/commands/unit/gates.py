@@ -8,7 +8,6 @@ from fleet.deploy.gates import required_jobs
 from fleet.records import Desired
 from fleet.unitfile import names, parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import AWAITS_JOBS
 
 from ....stored_versions import NO_GATE, Gate
 from ..._changes.edits import CheckedFiles
@@ -20,7 +19,7 @@ def gates_of(
     fleet: FleetMirror, files: CheckedFiles, changes: Mapping[str, str], timed: Collection[str]
 ) -> dict[str, Gate]:
     """The gates of the units and templates that have one; ``changes``: of each row of the plan."""
-    if all(spec.type != "oneshot" for spec in files.services.values()) or fleet.lacking(AWAITS_JOBS):
+    if all(spec.type != "oneshot" for spec in files.services.values()):
         return {}
 
     def file_of(unit: str) -> str:

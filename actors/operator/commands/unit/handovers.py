@@ -13,7 +13,6 @@ from fleet.apps import handover
 from fleet.apps.handover import Handover
 from fleet.records import UNITS, Desired, name_in
 from fleet.unitfile import names, parser
-from fleet.version import GUARDS_DATA
 from fleet.volumes.writes import beyond, common, written_by
 from kernel.errors import Failed
 
@@ -22,7 +21,6 @@ from ....replica.window import scan_items
 from ....stored_units import StoredUnits, template_of, unit_record
 from ....stored_versions import AT_ONCE_MAX, PlannedChange, StoredVersions, replace_files
 from ...call import Call
-from ...fleet_mirror import FleetMirror
 from .versions import transact
 
 
@@ -74,19 +72,6 @@ def _some_units(known: StoredUnits, name: str) -> list[str]:
     if name in known and names.parse(name).is_template:
         return list(islice(known.scan_instances(name), AT_ONCE_MAX))
     return [name] if name in known else []
-
-
-def refuse_older_machines(fleet: FleetMirror, handovers: Collection[Handover]) -> None:
-    """Earlier versions do not wait for the end of a writer, so it must have been stopped."""
-    if not handovers or not (older := fleet.lacking(GUARDS_DATA)):
-        return
-    known = fleet.stored_units()
-    for giver, taker, storage in handovers:
-        if known.launched(_some_units(known, giver)):
-            raise Failed(
-                f"{taker} would write to {storage} while {giver} still does; nothing was changed. Stop that first with "
-                f"'argosy unit stop {giver}', or upgrade {', '.join(older[:5])} to Argosy {GUARDS_DATA}"
-            )
 
 
 def check_at_once(known: StoredUnits, givers: Collection[str], created: int = 0) -> list[str]:

@@ -257,7 +257,6 @@ def _history(fleet: FleetMirror, unit: str) -> list[UnitEvent]:
 
 async def _status_rows(call: Call, unit: str) -> list[StatusRow]:
     fleet = call.fleet
-    # a host that was rolled back to 0.2.0 may leave a record behind, but its states name none
     keys = [endpoint.key for state in fleet.states_of(unit).values() for endpoint in state.endpoints]
 
     def read(store: Store) -> list[EndpointRecord]:

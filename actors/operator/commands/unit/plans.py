@@ -72,7 +72,7 @@ class Planned(Struct, frozen=True):
     token: str
     changes: int
     warnings: list[str]
-    application: str  # that the files belong to; hosts before 0.3.0 know only the names of sets
+    application: str  # that the files belong to
 
 
 class Applied(Struct, frozen=True):
@@ -156,7 +156,7 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     refuse_many_dependencies(units, related)
     origin = _origin(args)
     verdict = _judge(units, await _of_set(call, files, group, origin, args.prune), files, group, origin)
-    warnings = checked.warnings + (_about_kept(units, verdict, group, args.origin is None) if args.prune else [])
+    warnings = checked.warnings + (_about_kept(units, verdict, group) if args.prune else [])
     warnings += [
         f"{unit} belongs to the application {owner}, whose next deployment restores its file"
         for unit in sorted(files)
@@ -215,7 +215,6 @@ async def _with_handovers(
         if not origin.listed and (one.giver in gone or (theirs is not None and theirs.place == origin.place)):
             raise Failed(f"{text}; nothing was changed. Add --prune to replace it, or its file to run both")
         warnings[one.taker] = text
-    handovers.refuse_older_machines(call.fleet, changing)
     # a unit is started with the file that it has, and another one may have that file's storage by now
     stopped = [
         unit for unit in made.names("create", "start", "update") if "@." not in unit and not known.launched([unit])
@@ -292,8 +291,7 @@ def _instance_rows(units: StoredUnits, template: str, count: int) -> list[PlanRo
 def _origin(args: PlanArguments) -> Origin:
     """Where the files come from.
 
-    Clients before 0.3.0 do not say it, nor whether they took the set's name from a folder: their paths show if they
-    may have.
+    A program need not say it, nor whether it took the set's name from a folder: its paths show if it may have.
     """
     if args.origin is not None:
         if not 0 < len(args.origin.place) <= pruning.PLACE_CHARS_MAX or args.origin.kind not in pruning.KINDS:
@@ -333,7 +331,7 @@ def _judge(units: StoredUnits, of_set: list[str], files: dict[str, str], group: 
     return pruning.judge(stored, hashes, group, origin)
 
 
-def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_older_client: bool) -> list[str]:
+def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str) -> list[str]:
     """A warning if the set has units that are not pruned; raises :class:`BadRequest` if that may be wrong."""
     if not verdict.kept:
         return []
@@ -343,15 +341,9 @@ def _about_kept(units: StoredUnits, verdict: pruning.Verdict, group: str, is_old
         shown.append(f"{unit} (from {origin.place})" if origin is not None else unit)
     if len(verdict.kept) > KEPT_SHOWN_MAX:
         shown.append(f"and {len(verdict.kept) - KEPT_SHOWN_MAX} more")
-    remedy = f"'--set {group}' destroys them"
-    if is_older_client:
-        remedy = (
-            f"destroy them with 'argosy unit destroy', or use '--set {group}' with a client of version 0.3.0 or later "
-            "(this one does not say whether the set was named or takes its folder's name)"
-        )
     text = (
         f"the set {group!r} also has units that may belong to another application: {', '.join(shown)}. "
-        f"If they do, give each application its own set with --set NAME; if not, {remedy}"
+        f"If they do, give each application its own set with --set NAME; if not, '--set {group}' destroys them"
     )
     if not verdict.is_certain:
         raise BadRequest(f"--prune: nothing was changed, because {text}")

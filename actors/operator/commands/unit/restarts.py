@@ -10,7 +10,6 @@ from fleet.conflicts import Kind, Request
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
 from fleet.unitfile import names
-from fleet.version import RESTARTS_IN_STEPS
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....pace import Pace
@@ -40,7 +39,6 @@ async def restart_rolling(
 ) -> list[UnitRow]:
     """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
     fleet = call.fleet
-    fleet.require(RESTARTS_IN_STEPS)
     for _ in range(EDIT_TRIES):
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
         await call.actor.events_taken()

@@ -84,7 +84,6 @@ async def update(call: Call, args: UpdateArguments) -> Updated:
     before = await read_stored(call)
     changing = (await handovers.StorageChange.of(call, before, files)).handovers()
     givers = {one.giver: files[one.giver] for one in changing}
-    handovers.refuse_older_machines(call.fleet, changing)
     warnings += handover.warnings(changing) + handovers.check_at_once(known, givers)
     warnings += handovers.way_back(changing, "update")
     for unit in files if givers else ():

@@ -28,7 +28,6 @@ from fleet.records import LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperat
 from fleet.troubles.report import some
 from fleet.unitfile._volumes import mounted_volumes
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import CONVERTS_PATHS
 from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 from kernel.findings import Question
@@ -83,7 +82,6 @@ async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
     volume = args.volume
     application = volume.partition(".")[0]
     path = host_paths.path_of(volume)
-    fleet.require(CONVERTS_PATHS)
     await catch_up(call, application)
     running = running_on(fleet, volume)
     if running:

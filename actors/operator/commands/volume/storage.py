@@ -38,7 +38,6 @@ from fleet.storage.server_port import StorageServers, Survey
 from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
 from fleet.storage.volumes import REPLICATED
 from fleet.troubles.storage import of_notices
-from fleet.version import KNOWS_SITES, REPLICATES_STORAGE, TENDS_STORAGE
 from kernel.errors import BadRequest, Failed
 from transport.handshake import AGENT
 
@@ -127,7 +126,7 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     """Make a new storage or add machines to it, and wait until their servers run."""
     item = await _begin(call)
     random_token = call.host.ports.rng.token
-    cluster = cluster_of(item) or StorageCluster(_fsid(random_token()), default_sync=_first_sync(call))
+    cluster = cluster_of(item) or StorageCluster(_fsid(random_token()), default_sync=False)
     if cluster.is_external:
         raise Failed("this cluster uses an external Ceph; disconnect it with 'argosy storage disable'")
     replica = await call.status()
@@ -204,7 +203,7 @@ async def _admit(
     if lost:
         raise Failed(f"{', '.join(lost)}: {judgement.LOST}; start it, or choose others with --machine")
     records = fleet.machines()
-    if not cluster.members and not fleet.lacking(KNOWS_SITES):
+    if not cluster.members:
         cluster = replace(cluster, spread=spread.widest([labels_of(call, machine) for machine in devices]))
     applicants = []
     for machine, device in devices.items():
@@ -244,7 +243,7 @@ async def _all_have_aes256k(call: Call, members: list[Applicant]) -> bool:
     """Return whether the members, and the other machines that have Ceph's clients, can use the safe type of key."""
     fleet = call.fleet
     chosen = {member.machine for member in members}
-    if fleet.lacking(TENDS_STORAGE) or not all(member.fitness.has_aes256k for member in members):
+    if not all(member.fitness.has_aes256k for member in members):
         return False
     others = [
         (machine, record)
@@ -270,7 +269,7 @@ async def connect(call: Call, args: ConnectArguments) -> StorageReport:
     key = value.decode()
     cluster = replace(cluster, fsid=await call.actor.outcome(partial(_servers(call).check_external, cluster, key)))
     old = cluster_of(item)
-    cluster = replace(cluster, default_sync=_first_sync(call) if old is None else old.default_sync)
+    cluster = replace(cluster, default_sync=False if old is None else old.default_sync)
     if old is not None:
         if replace(old, external_monitors=cluster.external_monitors, external_room=args.size) != cluster:
             raise Failed("this cluster has another storage, user or pool; run 'argosy storage disable' first")
@@ -296,15 +295,9 @@ def external_cluster(args: ConnectArguments) -> StorageCluster:
     return replace(cluster, external_monitors=monitors, external_room=args.size)
 
 
-def _first_sync(call: Call) -> bool | None:
-    """Return a new storage's ``default_sync``. Without syncing, an earlier version leaves writes in memory for 30 s."""
-    return None if call.fleet.lacking(TENDS_STORAGE) else False
-
-
 async def configure(call: Call, args: ConfigureArguments) -> StorageReport:
     """Change the default for new volumes."""
     await call.fleet.wait_until_ready()
-    call.fleet.require(TENDS_STORAGE)
     item = await _stored(call)
     cluster = cluster_of(item)
     if cluster is None:
@@ -383,7 +376,6 @@ async def _begin(call: Call) -> Item | None:
     """Check that the cluster can have replicated storage, and return its stored record, if any."""
     _servers(call)
     await call.fleet.wait_until_ready()
-    call.fleet.require(REPLICATES_STORAGE)
     return await _stored(call)
 
 

@@ -6,7 +6,6 @@ from brain import commands
 from fleet.storage import judgement, membership, spread
 from fleet.storage.cluster import CLUSTER, COPIES, Spread, StorageCluster
 from fleet.storage.status import STATUS, Health, StorageStatus
-from fleet.version import KNOWS_SITES
 from kernel.errors import Failed
 
 from ....storage.access import status_of
@@ -18,7 +17,6 @@ from .storage import labels_of
 async def change(call: Call, args: SpreadArguments) -> SpreadPlan:
     """Say how much data other failure domains would move, and begin the change unless this is a dry run."""
     await call.fleet.wait_until_ready()
-    call.fleet.require(KNOWS_SITES)
     item, seen = await call.read(lambda store: (store.live.get(CLUSTER), store.live.get(STATUS)))
     if item is None:
         raise Failed("replicated storage is not enabled; see 'argosy storage enable'")

@@ -20,7 +20,6 @@ from fleet.conflicts import Kind, Request
 from fleet.records import VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.scheduling import volume_plans as plans
 from fleet.unitfile import names, parser
-from fleet.version import GUARDS_DATA
 from fleet.volumes import host_paths, operations, usage
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -32,7 +31,6 @@ from ....volume_worker import Workers
 from ..._changes.admission import admit
 from ..._changes.edits import check_files
 from ..._state import path_volumes
-from ..._state.shipped_files import refuse_older_machines
 from ...arguments import FilesArguments
 from ...call import Call
 from ...fleet_view import view_of
@@ -49,9 +47,7 @@ async def begin(call: Call, args: ImportArguments) -> OperationRow:
         usage.check_name(args.volume if copies_path else args.copy_of or args.volume)
     except ValueError as error:
         raise BadRequest(str(error)) from None
-    await refuse_older_machines(call, "an import")
-    if args.copy_of:
-        call.fleet.require(GUARDS_DATA)
+    await call.fleet.wait_until_ready()
     admit(call, Request(Kind.VOLUME_MOVE, volumes=(args.volume,)))
     paths = path_volumes.converted_paths(call.fleet, application)
     paths |= path_volumes.adopted_paths(call, application, [args.copy_of] if copies_path else [])

@@ -42,7 +42,6 @@ from fleet.scheduling.placement import Placements
 from fleet.storage import snapshots
 from fleet.storage.volumes import ReplicatedVolume
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import OPERATES_VOLUMES
 from fleet.volumes import _emptying, dependents, kept, operations
 from fleet.volumes.operations import RUNNING_MAX, is_in_place, may_cancel
 from kernel.errors import BadRequest, Failed, Missing
@@ -126,12 +125,11 @@ def require_mounter(fleet: FleetMirror, machine: str = "") -> str:
 def draft_operation(
     call: Call, kind: Literal["move", "restore", "import"], volume: str, source: str, target: str
 ) -> VolumeOperation:
-    """Draft an operation, and refuse it if one of its machines cannot take part (step 1)."""
+    """Draft an operation, and refuse it if its target is lost (step 1)."""
     fleet = call.fleet
     now = call.wall()
     if not fleet.is_alive(target):
         raise Failed(f"{fleet.machine_name(target)} is lost")
-    fleet.require(OPERATES_VOLUMES, *filter(fleet.is_alive, (source, target)))
     copy = all_copies(fleet).get((volume, source))
     return VolumeOperation(
         id=call.host.ports.rng.token()[:16],

@@ -23,7 +23,6 @@ from fleet.storage import snapshots
 from fleet.storage.ledger import Ledger
 from fleet.storage.snapshots import VolumeSnapshot
 from fleet.storage.volumes import ReplicatedVolume
-from fleet.version import EMPTIES_VOLUMES, UNDOES_RESTORES
 from fleet.volumes import _emptying, kept
 from fleet.volumes.kept import Kept
 from fleet.volumes.operations import is_in_place
@@ -89,7 +88,7 @@ async def draft_restore(call: Call, args: RestoreArguments) -> VolumeOperation:
     if args.in_place:
         draft = _with_emptying(call.fleet, args, draft, is_incomplete)
     is_worth_keeping = not (args.no_keep or draft.empties or is_incomplete)
-    keeps = not draft.stored and is_worth_keeping and not call.fleet.lacking(UNDOES_RESTORES)
+    keeps = not draft.stored and is_worth_keeping
     has_source = draft.source in call.fleet.machines()  # Nothing comes back from a machine that was removed.
     draft = replace(draft, keeps=keeps and (has_source or draft.replaces))
     return replace(draft, application=args.application, is_held=bool(args.application))
@@ -99,7 +98,6 @@ def _with_emptying(
     fleet: FleetMirror, args: RestoreArguments, draft: VolumeOperation, is_incomplete: bool
 ) -> VolumeOperation:
     """Apply ``--in-place`` to a draft. An application's volumes that it does not suit are restored as usual."""
-    fleet.require(EMPTIES_VOLUMES)
     if draft.stored or not draft.repository or not is_in_place(draft):
         if args.application:
             return draft
@@ -162,7 +160,7 @@ async def _draft_from_snapshot(
     """Draft the return of a replicated volume to a snapshot. A block volume switches to a clone, without copying."""
     chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
     draft = replace(await draft_replicated(call, args.volume, record, args.machine), snapshot=chosen.name)
-    if record.kind == "block" and not call.fleet.lacking(UNDOES_RESTORES):
+    if record.kind == "block":
         return replace(draft, clone=successor(record.name, draft.id), discards=args.no_keep)
     return replace(draft, total_bytes=chosen.size)
 
@@ -173,7 +171,6 @@ def _draft_return(call: Call, args: RestoreArguments, ledger: Ledger) -> VolumeO
     volume = args.volume
     chosen = choose_snapshot(fleet, ledger, volume, args.snapshot)
     kept_data = next(candidate for candidate in kept_of(fleet, volume) if candidate.snapshot == chosen)
-    fleet.require(UNDOES_RESTORES)
     home, copy = find_copy(fleet, volume, args.source)
     if kept_data.is_staged:  # It lies beside the volume, which must therefore still be on that machine.
         keeper = kept_data.operation.target_name

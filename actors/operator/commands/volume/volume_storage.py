@@ -19,7 +19,6 @@ from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, Replicate
 from fleet.unitfile._volumes import mounted_volumes
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
-from fleet.version import REPLICATES_STORAGE, TENDS_STORAGE
 from fleet.volumes import host_paths, old_copies, writers
 from fleet.volumes.kept import Kept
 from kernel.errors import BadRequest, Failed, Missing
@@ -64,7 +63,6 @@ async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
         _check_size(args.size)
     if host_paths.path_of(volume) and volume not in existing_volumes(fleet):
         return await path_conversions.convert(call, replace(args, volume=volume))
-    fleet.require(REPLICATES_STORAGE)
     ledger, _ = await call.read(storage_ledger.read)
     refusal = ledger.creation_refusal([])
     if refusal:
@@ -156,7 +154,6 @@ async def repair(call: Call, args: VolumeArguments) -> Repaired:
     """Have the machine of a block volume take a snapshot and repair the file system, and then record the snapshot."""
     fleet = call.fleet
     volume = args.volume
-    fleet.require(TENDS_STORAGE)
     ledger, _ = await call.read(storage_ledger.read)
     record = _record(ledger, volume)
     if record.kind != "block" or record.name not in ledger.created:

@@ -313,3 +313,8 @@ async def show_path(call: Call, args: VolumeArguments) -> Any:
 async def path_here(call: Call, args: VolumeArguments) -> str:
     """Return the directory of a volume on this machine."""
     return await with_volumes(call, lambda volumes: volumes.path(args.volume))
+
+
+async def delete_here(call: Call, args: VolumeArguments) -> None:
+    """Delete the data of a volume."""
+    await with_volumes(call, lambda volumes: volumes.delete(args.volume))
