@@ -402,12 +402,6 @@ def limits() -> Iterator[str]:
     yield "## Limits that `doctor` watches"
     yield f"`argosy doctor` warns when {WARNING_PERCENT}% of one of these is in use."
     yield table(header, rows(counted))
-    lower = " and ".join(f"{limit.before_upgrade:,} {limit.what}" for limit in counted if limit.before_upgrade)
-    earlier = ", ".join(f"{limit.before_many_apps:,} {limit.what}" for limit in counted if limit.before_many_apps)
-    yield (
-        f"Until [every machine has version 0.8.0](features.md), a cluster holds only {earlier}.\n"
-        f"With a machine older than 0.6.0, it holds only {lower}."
-    )
     yield (
         "The private network has these limits. The first is per machine, and `doctor` compares the sum over\n"
         "the machines that accept containers. The others apply to the default ranges, which you can widen.\n"

@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from .apps import partial_restores, way_back
 from .apps.data_jobs import restore_unit
 from .apps.records import ROLLBACK_RISK, AppRecord, Phase
 from .apps.rehearsals.records import Purpose, Run
 from .conflicts import Claim, Kind
 from .records import RolloutPhase, RolloutRecord, VolumeOperation
-from .version import REPAIRS_RELEASES
 from .volumes import operations as volumes
 
 #: The most machines or volumes that a refusal names.
 _NAMED_MAX = 5
 
 
-def of_release(name: str, app: AppRecord, outdated: Sequence[str] = ()) -> Claim | None:
-    """Describe an application's release or removal.
-
-    ``outdated`` names the machines that are too old to let a new release take over from a rollback.
-    """
+def of_release(name: str, app: AppRecord) -> Claim | None:
+    """Describe an application's release or removal."""
     if app.deployment is None:
         return None
     if app.deployment.phase is Phase.REMOVING:
@@ -30,11 +24,7 @@ def of_release(name: str, app: AppRecord, outdated: Sequence[str] = ()) -> Claim
     newest = app.releases[-1]
     release = f"release {newest.number} of {name}"
     watch = f"'argosy app status {name}' shows the progress"
-    if newest.failure and outdated:
-        kind = Kind.DEPLOYMENT
-        upgrade = f"upgrade {', '.join(outdated[:_NAMED_MAX])} to Argosy {REPAIRS_RELEASES}"
-        refusal = f"{release} is being rolled back; wait for it, or {upgrade}"
-    elif newest.failure:
+    if newest.failure:
         kind = Kind.FAILED_RELEASE
         refusal = f"{release} is being rolled back; {watch}"
     elif newest.undoes:
@@ -106,11 +96,11 @@ def of_run(name: str, run: Run, app: AppRecord) -> Claim:
     return Claim(kind, rehearsal, f"{rehearsal} is under way; wait for it, or end it with '{cancel}'", (name,))
 
 
-def of_rollout(unit: str, rollout: RolloutRecord, can_repair: bool = True) -> Claim | None:
-    """Describe a unit's rollout.  ``can_repair`` is whether every machine lets a release take over from a rollback."""
+def of_rollout(unit: str, rollout: RolloutRecord) -> Claim | None:
+    """Describe a unit's rollout."""
     if rollout.phase.is_over:
         return None
-    kind = Kind.FAILED_ROLLOUT if rollout.phase is RolloutPhase.ROLLING_BACK and can_repair else Kind.ROLLOUT
+    kind = Kind.FAILED_ROLLOUT if rollout.phase is RolloutPhase.ROLLING_BACK else Kind.ROLLOUT
     refusal = (
         f"{unit} is being rolled out ({rollout.phase}); 'argosy unit rollout {unit}' shows the progress, "
         "'argosy unit update' gives it another file, and 'argosy unit rollback' ends it"

@@ -18,7 +18,6 @@ from fleet.troubles.machines import observed_problems
 from kernel.problems import PROBLEM_CHARS_MAX
 
 from ..replica.messages import ReplicaStatus
-from ..replica.problems import damaged_store
 from .call import Call
 from .fleet_mirror import FleetMirror
 from .verbs import cluster as cluster_verbs
@@ -54,14 +53,6 @@ def broken_link_to(fleet: FleetMirror, unit: str) -> str:
     return ""
 
 
-def of_status(status: ReplicaStatus) -> MachineCondition:
-    """The condition that a member reports; before version 0.3.0, only the state of its log and its store."""
-    if status.problems is not None:
-        return _condition(status.problems, status.cannot_write)
-    known = [text for text in (status.disk_full, damaged_store(status.quarantine)) if text]
-    return _condition(known, bool(known))
-
-
 async def conditions(
     call: Call, records: Mapping[str, MachineRecord], members: Iterable[str]
 ) -> dict[str, MachineCondition]:
@@ -71,7 +62,8 @@ async def conditions(
     found = {machine: _condition(r.problems, r.cannot_write) for machine, r in records.items()}
     for member, answer in zip(asked, answers, strict=True):
         if not isinstance(answer, Exception):
-            found[member] = of_status(msgspec.convert(answer, ReplicaStatus))
+            status = msgspec.convert(answer, ReplicaStatus)
+            found[member] = _condition(status.problems or [], status.cannot_write)
     for machine, record in records.items():
         if observed := observed_problems(call.fleet.verdict(machine, record)):
             found[machine] = _condition([*observed, *found[machine].problems], found[machine].cannot_write)

@@ -225,7 +225,7 @@ async def _note_open_window(work: RunWork) -> None:
 def _rejects_images(release: ReleaseRow) -> bool:
     """Return whether the failure of a release is blamed on its images, so that updates should not try them again.
 
-    A release that was stored before 0.6.0 has no cause. Then the failure of any unit counts, and so does a cancellation.
+    A record from before 0.6.0 has no cause. Then the failure of any unit counts, and so does a cancellation.
     """
     if release.cause is not None:
         return release.cause.rejects_images

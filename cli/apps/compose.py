@@ -223,7 +223,7 @@ def read_translator(
 ) -> Translator:
     """Run Compose on a project, and return a function that translates the result.
 
-    A caller can thus try several translations, such as that of an earlier version, without running Compose again. The arguments
+    A caller can thus try several translations, such as earlier ones, without running Compose again. The arguments
     are those of :func:`read_compose`.
     """
     named_files = [*files] if path.is_dir() else [path, *files]

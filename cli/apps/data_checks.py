@@ -62,7 +62,7 @@ class _CheckFollower(Follower[DataCheck]):
     def read_state(self) -> DataCheck:
         try:
             return self.session.try_fetch(self.question(), _ANSWER_S)
-        except RemoteError as error:
+        except RemoteError:
             if self._is_optional:
                 return DataCheck()
             raise

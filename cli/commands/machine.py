@@ -51,7 +51,7 @@ def machine_list(session: ClientSession) -> Answer:
     reply = session.fetch_reply(machine_verbs.LIST.query())
     rows = reply.value
     warnings = show.outdated_by(row.last_seen_s for row in rows)
-    warnings += show.problems([(row.name, text) for row in rows for text in row.problems or ()])
+    warnings += show.problems([(row.name, text) for row in rows for text in row.problems])
     return Answer(reply.plain, Table.of(rows, show.MACHINE_USAGE_TABLE), warnings=warnings)
 
 
@@ -66,7 +66,7 @@ def machine_show(session: ClientSession, name: str) -> Answer:
     width = max(map(len, reply.plain))
     fields = [(key, value) for key, value in reply.plain.items() if key not in ("problems", "disks") or not value]
     fields += [("disks", _about_disk(disk)) for disk in details.disks]
-    fields += [("problems", text) for text in details.problems or ()]
+    fields += [("problems", text) for text in details.problems]
     return Answer(reply.plain, *[f"{key.rjust(width)}: {show.cell(value)}" for key, value in fields])
 
 

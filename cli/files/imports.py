@@ -61,18 +61,6 @@ def imports_of(project: Project, files: list[UnitFile]) -> dict[str, Path]:
     }
 
 
-def import_folders(
-    session: ClientSession,
-    files: list[UnitFile],
-    imports: Mapping[str, Path],
-    dry_run: bool,
-    homes: Mapping[str, str] | None = None,
-    synced: Mapping[str, SyncedFolder] | None = None,
-) -> list[str]:
-    """Do what :func:`fill_volumes` does, and return the texts of its notes."""
-    return [note.text for note in fill_volumes(session, files, imports, dry_run, homes, synced)]
-
-
 def fill_volumes(
     session: ClientSession,
     files: list[UnitFile],

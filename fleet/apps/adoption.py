@@ -34,11 +34,10 @@ _NAMED_MAX = 5
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """The answers of the machines by their ids, and the names of those that gave none or are too old to be asked."""
+    """The answers of the machines by their ids, and the names of those that gave none."""
 
     answers: Mapping[str, Findings]
     silent: Sequence[str] = ()
-    older: Sequence[str] = ()
     #: a stopped engine cannot be told from none
     without_engine: Sequence[str] = ()
 
@@ -170,7 +169,7 @@ class Adopter:
             if own := [use for unit in units for use in by_unit.get(unit, ())]:
                 self._settle(group, own, _best([one for unit in units for one in candidates.get(unit, ())]))
         result = self._result
-        unasked = [*self._survey.silent, *self._survey.older]
+        unasked = self._survey.silent
         untied = untied_uses(specs, live)
         self._check_untied(untied)
         self._name_others(untied, is_first=not live)
@@ -533,7 +532,7 @@ class Adopter:
             return
         result = self._result
         where = f"is not on {self._name(machine)}" if machine else f"was found on no machine that can run {use.unit}"
-        problems = result.warnings if self._survey.older else result.refusals
+        problems = result.refusals
         if use.source in self._search.required:
             problems.append(f"the external volume {use.source} {where}; create it with 'docker volume create'")
         elif use.is_path and looks_like_file(use.source, use.target):

@@ -5,13 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
-from typing import NamedTuple
-
-from ..images.records import IMAGES_MAX
-from ..unitfile.secrets import SECRETS_MAX
-from ..version import HOLDS_MANY_APPS, RAISES_LIMITS, Feature, refusal
+from dataclasses import dataclass
 
 #: The percentage of a limit from which ``doctor`` warns.
 WARNING_PERCENT = 80
@@ -19,20 +13,9 @@ WARNING_PERCENT = 80
 APPS_MAX = 20_000
 
 
-class InForce(NamedTuple):
-    """The value that a limit has in a cluster."""
-
-    most: int
-    #: How an upgrade would raise it, as the continuation of a sentence. It is empty if none would.
-    advice: str
-
-
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """The most of something that a cluster can hold.
-
-    ``older`` in the methods are the machines that lack :data:`~fleet.version.RAISES_LIMITS`.
-    """
+    """The most of something that a cluster can hold."""
 
     name: str  # as errors name it
     what: str  # a noun in the plural
@@ -40,32 +23,10 @@ class Limit:
     effect: str  # what happens when it is reached
     remedy: str = ""
     listing: tuple[str, ...] = ()  # the words of the command that shows what is in use
-    before_upgrade: int = 0  # the lower limit of version 0.5.0, if it had one
-    before_many_apps: int = 0  # likewise of version 0.7.0
 
-    def current(self, lacking: Callable[[Feature], Sequence[str]]) -> InForce:
-        """Return the limit that applies now. ``lacking`` returns the machines that keep a feature off."""
-        outdated = lacking(HOLDS_MANY_APPS) if self.before_many_apps else ()
-        older = lacking(RAISES_LIMITS)
-        if not outdated:
-            return InForce(self.in_force(older), self.upgrade_advice(older))
-        earlier = replace(self, most=self.before_many_apps)
-        advice = f"; a limit of {self.most} is possible, but {refusal(HOLDS_MANY_APPS, outdated)}"
-        return InForce(earlier.in_force(older), earlier.upgrade_advice(older) or advice)
-
-    def in_force(self, older: Sequence[str]) -> int:
-        """The limit that these machines allow."""
-        return self.before_upgrade if older and self.before_upgrade else self.most
-
-    def upgrade_advice(self, older: Sequence[str]) -> str:
-        """How an upgrade would raise the limit, as the continuation of a sentence; empty if it would not."""
-        if self.in_force(older) == self.most:
-            return ""
-        return f"; a limit of {self.most} is possible, but {refusal(RAISES_LIMITS, older)}"
-
-    def is_near(self, used: int, older: Sequence[str]) -> bool:
+    def is_near(self, used: int) -> bool:
         """Whether an operator should be warned."""
-        return used > 0 and 100 * used >= WARNING_PERCENT * self.in_force(older)
+        return used > 0 and 100 * used >= WARNING_PERCENT * self.most
 
 
 SECRETS_LIMIT = Limit(
@@ -75,8 +36,6 @@ SECRETS_LIMIT = Limit(
     effect="new secrets are refused",
     remedy="Remove the secrets that no application uses",
     listing=("secret", "list"),
-    before_upgrade=SECRETS_MAX,
-    before_many_apps=5_000,
 )
 IMAGES_LIMIT = Limit(
     name="images_max",
@@ -85,8 +44,6 @@ IMAGES_LIMIT = Limit(
     effect="new images are refused",
     remedy="Run 'argosy image prune', or keep fewer releases with 'argosy app releases --keep'",
     listing=("image", "list"),
-    before_upgrade=IMAGES_MAX,
-    before_many_apps=10_000,
 )
 APPS_LIMIT = Limit(
     name="apps_max",
@@ -95,5 +52,4 @@ APPS_LIMIT = Limit(
     effect="new applications and clones are refused",
     remedy="Remove the applications that are no longer needed",
     listing=("app", "list"),
-    before_many_apps=1_000,
 )

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from ..records import Record
 
-#: The maximum number of images, and of tags, in a cluster that has machines of version 0.5.0.
-IMAGES_MAX = 2_000
-
 
 class ImageRecord(Record, frozen=True):
     """A pushed image."""

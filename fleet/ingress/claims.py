@@ -90,13 +90,11 @@ def claims_of(unit: str, content: str) -> list[Claim]:
     return [Claim(route, service, tls, unit, own) for (route, tls), own in zip(routes, options, strict=True)]
 
 
-def conflict(
-    held: Iterable[Claim], new: Iterable[Claim], updated: Collection[str] = (), most: int = ROUTES_MAX, advice: str = ""
-) -> str:
+def conflict(held: Iterable[Claim], new: Iterable[Claim], updated: Collection[str] = (), most: int = ROUTES_MAX) -> str:
     """Why the ``new`` claims cannot be added; empty if they can.
 
     ``updated``: units that get new files by a rollout.  Until it ends they hold their old routes against all but
-    their own family, whose service may change.  ``most`` is the limit of routes, and ``advice`` says how to raise it.
+    their own family, whose service may change.  ``most`` is the limit of routes.
     """
     held = list(held)
     new = list(new)
@@ -112,7 +110,7 @@ def conflict(
                 return _taken(claim, other)
         others.setdefault((claim.service, ""), claim)
     if len(holders) > max(before, most):
-        return f"routes_max: a cluster has at most {most} routes{advice}"
+        return f"routes_max: a cluster has at most {most} routes"
     return _shadowed([claim for claim in held if claim.unit not in updated], new)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterator, Mapping
 from typing import NamedTuple
 
 from ..cluster.failure_domains import Domain
@@ -26,8 +26,6 @@ class Room(NamedTuple):
 
     state: Placements
     services: Mapping[str, UnitSpec]
-    #: The names of the voters whose version never releases the brake by itself.
-    older_voters: Sequence[str] = ()
 
     def without(self, machines: Collection[str], when: str) -> Iterator[Obstacle | None]:
         """Yield None after each unit, and then at most one obstacle, preferably a certain one."""
@@ -52,10 +50,7 @@ class Room(NamedTuple):
         if units.isdisjoint(self.services):
             return
         holds = f"without {domain}, the brake would suspend failover"
-        if self.older_voters:
-            reason = f"{holds} under an older leader, such as {some(self.older_voters)}"
-            yield Obstacle(ObstacleKind.BRAKE, "", reason, "Finish the upgrade", argosy("cluster", "upgrade"))
-        elif shortage := site_brake.shortage(units, lost, state):
+        if shortage := site_brake.shortage(units, lost, state):
             yield Obstacle(ObstacleKind.BRAKE, "", f"{holds}: {shortage}", "", _ADD_MACHINE)
 
     def _stranded(self, trial: Trial, when: str) -> Generator[None, None, list[Obstacle]]:

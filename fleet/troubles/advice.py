@@ -153,12 +153,6 @@ def of_versions(machines: Sequence[MachineRecord]) -> list[Problem]:
     return []
 
 
-def older_cluster(version: str, own: str) -> Problem:
-    """No host that answers has the version of the command line."""
-    reason = f"this client is version {own}, and most checks need at least one voter with that version"
-    return _of_version("versions", f"the cluster has Argosy {version}", reason, False)
-
-
 def _is_version(text: str) -> bool:
     """An agent may write anything."""
     return len(text) < 20 and all(part.isascii() and part.isdigit() for part in text.split("."))

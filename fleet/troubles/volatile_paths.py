@@ -34,7 +34,6 @@ class VolatilePath(Struct, frozen=True):
     is_repository: bool
     units: list[str]
     machines: list[str]
-    is_presumed: bool = False  # the machines are too old to tell, so the layout of their image has decided
 
     @property
     def summary(self) -> str:
@@ -45,8 +44,7 @@ class VolatilePath(Struct, frozen=True):
     @property
     def reason(self) -> str:
         """Why it would be lost."""
-        exception = ", unless a disk or a share is mounted there" if self.is_presumed else ""
-        return f"it is in memory on {some(self.machines)}{exception}"
+        return f"it is in memory on {some(self.machines)}"
 
     @property
     def remedy(self) -> str:
@@ -100,11 +98,6 @@ def uses_of(unit: str, content: str) -> list[Use]:
     return [Use(path) for path in paths if not holder_of(path, _TEMPORARY)]
 
 
-def on_old_image(paths: Iterable[str]) -> list[str]:
-    """Return the paths that the system image kept in memory before version 0.8.0."""
-    return [path for path in paths if holder_of(path, ("/var", "/efi", *_TEMPORARY)) not in ("/var", "/efi")]
-
-
 class Users:
     """Collects which units use which paths on which machines."""
 
@@ -142,7 +135,6 @@ class Users:
                         is_repository=use.is_repository,
                         units=sorted(unit for homes, names in units.items() if homes & losing for unit in names),
                         machines=sorted(by_machine[machine].name for machine in losing),
-                        is_presumed=any(by_machine[machine].is_presumed for machine in losing),
                     )
                 )
         return found
@@ -154,4 +146,3 @@ class Answer(NamedTuple):
     machine: str
     name: str
     paths: frozenset[str]
-    is_presumed: bool = False

@@ -42,7 +42,7 @@ def follows_storage(spec: UnitSpec, content: str, kinds: Mapping[str, str]) -> b
     )
 
 
-def to_store(unit: str, text: str, stored: str, replicated: Collection[str], is_enabled: bool) -> str:
+def to_store(unit: str, text: str, stored: str, replicated: Collection[str]) -> str:
     """A checked file with the stamp, if that can matter.  A file that has not changed gets it only if it does.
 
     ``stored``: the unit's text so far; ``replicated``: the names of all replicated volumes.
@@ -54,7 +54,7 @@ def to_store(unit: str, text: str, stored: str, replicated: Collection[str], is_
     is_same = stored.startswith(own)  # a release adds comments
     is_replicated = any(volume in replicated for volume in spec.volumes)
     matters = is_replicated != spec.is_stop_implied
-    is_due = is_enabled and (matters or not is_same)
+    is_due = matters or not is_same
     is_kept = is_same and dialect.is_stamped(stored)
     return dialect.stamped(own) if (is_due or is_kept) and not parser.needs_legacy(unit, own) else text
 

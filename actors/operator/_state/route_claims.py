@@ -60,7 +60,6 @@ ROUTES_LIMIT = Limit(
     "new routes are refused",
     "Remove routes, or replace several with a wildcard",
     ("ingress", "list"),
-    before_many_apps=10_000,
 )
 
 
@@ -162,13 +161,12 @@ async def reserve(
     # a unit that gets a claim from now on has it from a rollout or release of the snapshot, or ends the reservation
     changing = await _held(snapshot, call.fleet.stored_units(), pace)
     index = await _current_index(call, pace)
-    most, advice = ROUTES_LIMIT.current(call.fleet.lacking)
-    is_near_limit = index.route_count + len({claim.route for claim in (*changing, *new)}) > most
+    is_near_limit = index.route_count + len({claim.route for claim in (*changing, *new)}) > ROUTES_LIMIT.most
     stored = index.claims(new)
     if is_near_limit:
         stored += await index.distinct_claims(pace, lambda claim: claim.unit not in gone)
     held = [claim for claim in (*stored, *changing) if claim.unit not in gone]
-    if reason := conflict(held, new, updated, most, advice):
+    if reason := conflict(held, new, updated, ROUTES_LIMIT.most):
         raise BadRequest(reason)
     return Reservation(snapshot.revision)
 

@@ -207,7 +207,7 @@ OF_NETWORK = (_ADDRESSES, _SUBNETS, _SERVICE_ADDRESSES)
 
 async def problems(call: Call) -> list[Problem]:
     """A warning for each limit that the cluster is close to, or has reached."""
-    usage = [(_in_force(call, limit), await count(call)) for limit, count in COUNTED] + await _network_usage(call)
+    usage = [(limit, await count(call)) for limit, count in COUNTED] + await _network_usage(call)
     usage += await watches.usage(call)
     return [
         Problem(
@@ -219,13 +219,8 @@ async def problems(call: Call) -> list[Problem]:
             fix=argosy(*limit.listing),
         )
         for limit, used in usage
-        if limit.is_near(used, older=())
+        if limit.is_near(used)
     ]
-
-
-def _in_force(call: Call, limit: Limit) -> Limit:
-    most, advice = limit.current(call.fleet.lacking)
-    return replace(limit, most=most, remedy=limit.remedy + advice)
 
 
 async def _network_usage(call: Call) -> list[tuple[Limit, int]]:
@@ -238,7 +233,7 @@ async def _network_usage(call: Call) -> list[tuple[Limit, int]]:
         (replace(_SERVICE_ADDRESSES, most=_addresses_in(config.service_range)), await _stored(ADDRESSES, call)),
     ]
     addresses = replace(_ADDRESSES, most=await _container_addresses(call))
-    if addresses.most and addresses.is_near(await _stored(MEMBERS, call), older=()):  # The exact count takes long.
+    if addresses.most and addresses.is_near(await _stored(MEMBERS, call)):  # The exact count takes long.
         usage.append((addresses, await _containers(call)))
     return usage
 

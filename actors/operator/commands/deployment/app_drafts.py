@@ -217,9 +217,8 @@ def _refuse_taken(
     fleet: FleetMirror, name: str, record: AppRecord | None, new: Contents, seen: Mapping[str, Seen]
 ) -> None:
     """Raise :class:`Failed` if the cluster has no room for another application, or a unit has another owner."""
-    most, advice = APPS_LIMIT.current(fleet.lacking)
-    if record is None and len(fleet.items(APPS)) >= most:
-        raise Failed(f"apps_max: a cluster has at most {most} applications{advice}")
+    if record is None and len(fleet.items(APPS)) >= APPS_LIMIT.most:
+        raise Failed(f"apps_max: a cluster has at most {APPS_LIMIT.most} applications")
     for unit in new.parts:
         if seen[unit].is_foreign:
             if unit in fleet.stored_units() and (owner := unit_states(fleet).owner(unit)):

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.keyspace import count_between
 from brain.store import Item, Store, prefix_end
-from fleet.cluster.limits import IMAGES_LIMIT, InForce
+from fleet.cluster.limits import IMAGES_LIMIT
 from fleet.images import copies, manifest, names
 from fleet.images.port import Survey
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
@@ -121,11 +121,11 @@ def _check_machines(call: Call, args: BeginArguments) -> list[str]:
     return [f"{args.name} is for {args.platform}, and some machines are {', '.join(others)}: {remedy}"]
 
 
-def _check_count(store: Store, name: str, digest: str, limit: InForce) -> None:
-    most, advice = limit
+def _check_count(store: Store, name: str, digest: str) -> None:
+    most = IMAGES_LIMIT.most
     for prefix, new in ((IMAGES, digest), (TAGS, name)):
         if key_of(prefix, new) not in store.live and count_between(store.live, prefix, prefix_end(prefix)) >= most:
-            raise Failed(f"images_max: a cluster keeps {most} images and tags; run 'argosy image prune'{advice}")
+            raise Failed(f"images_max: a cluster keeps {most} images and tags; run 'argosy image prune'")
 
 
 async def _on_each(call: Call, machines: list[str], command: Command, seconds: float = STEP_S + 1) -> list[object]:
@@ -167,8 +167,7 @@ async def begin(call: Call, args: BeginArguments) -> Begun:
     warnings = _check_machines(call, args)
     if call.keeps_rights:
         await check_tag(call, name)
-    limit = IMAGES_LIMIT.current(call.fleet.lacking)
-    await call.read(lambda store: _check_count(store, name, manifest.digest_of(args.manifest), limit))
+    await call.read(lambda store: _check_count(store, name, manifest.digest_of(args.manifest)))
     able = await keepers(call)
     voters = (await call.status()).voters
     surveys = await _survey(call, able, blobs)
@@ -220,10 +219,9 @@ async def push(call: Call, args: PushArguments) -> Pushed:
     if not await copy(call, args):
         raise Failed(f"{args.name} is still being copied")
     key = key_of(IMAGES, tag.digest)
-    limit = IMAGES_LIMIT.current(call.fleet.lacking)
 
     def read(store: Store) -> Item | None:
-        _check_count(store, name, tag.digest, limit)
+        _check_count(store, name, tag.digest)
         item: Item | None = store.live.get(key)
         return item
 

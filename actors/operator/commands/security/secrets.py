@@ -102,9 +102,8 @@ async def check_value(call: Call, name: str, value: bytes) -> None:
             f"secret_bytes_max: a secret must have 1 to {secrets.SECRET_BYTES_MAX} bytes, this one has {len(value)}"
         )
     known = (await census_of(call)).names
-    most, advice = SECRETS_LIMIT.current(call.fleet.lacking)
-    if name not in known and len(known) >= most:
-        raise Failed(f"secrets_max: the cluster already stores its limit of {most} secrets{advice}")
+    if name not in known and len(known) >= SECRETS_LIMIT.most:
+        raise Failed(f"secrets_max: the cluster already stores its limit of {SECRETS_LIMIT.most} secrets")
 
 
 async def rotate(call: Call, _: Arguments) -> Any:
