@@ -93,7 +93,7 @@ class Progress(Struct, frozen=True):
     is_shared: bool = False
     path: str = ""
     has_data: bool = False  # after a renaming
-    warning: str | None = None  # about the snapshot; versions before 0.4.0 cannot tell
+    warning: str | None = None  # about the snapshot
     effort: int = 0  # grows while the step reads or writes anything
 
 

@@ -53,7 +53,7 @@ from .local.record import RecordWriter
 from .local.shutdown import ShutDown, Shutdown
 from .local.states import UnitStates
 from .local.store import StoreAccess
-from .local.volume_users import UsedVolumes, keep_mounts
+from .local.volume_users import UsedVolumes
 from .ports import Ports
 from .replica.messages import Status
 from .secret_keys import Decrypt, readable_piece
@@ -403,7 +403,6 @@ class Machine(StoreClient):
         if self._is_resting and not placement.keeps_running:
             # A resting lease counts as held for a while after its end. An exclusive unit must not rely on that.
             self._lease.check_end()
-        placement = keep_mounts(self._placements.get(name), placement)
         if self._placements.get(name) == placement and name in self._units:
             return
         self._placements[name] = placement

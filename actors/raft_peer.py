@@ -144,7 +144,7 @@ class RaftPeer(Actor):
         self.watches = Watches(self.replica, self.actor_inbox.incarnation)
         self.membership = Membership(self.replica, self, self.reads)
         self.expiry = Expiry(self.replica, self, self.proposals, self.reads)
-        self.compaction = Compaction(self.replica, self, self.proposals, lambda member: router.ref(member, "control"))
+        self.compaction = Compaction(self.replica, self, self.proposals)
         self.packing = Packing(self.replica, self, self.proposals)
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
@@ -207,7 +207,7 @@ class RaftPeer(Actor):
         replica.raft = raft
         replica.store = opened.store
         replica.is_up = True
-        self.snapshots.note_stored(opened.log.snapshot_index, opened.store.revision, opened.store.was_compact)
+        self.snapshots.note_stored(opened.log.snapshot_index, opened.store.revision)
         if self.committed is not None:
             self.committed.begin(mark)
         if config.voters == {replica.machine}:
@@ -417,7 +417,6 @@ class RaftPeer(Actor):
         """Note that the connection to a machine is lost. If it was the leader, Raft begins an election early."""
         self.replica.heard.pop(message.machine, None)
         self.replica.raft.unreachable(message.machine)
-        self.compaction.link_down(message.machine)
 
     def _connect(self) -> None:
         """Give the network the addresses of all other members, so that it keeps connections to them.

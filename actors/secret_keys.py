@@ -17,7 +17,6 @@ from fleet.cluster.keyring import KEY_BYTES, Keyring, SecretError
 from fleet.files.privacy import key_of_piece
 from fleet.files.records import PIECES
 from fleet.records import CURRENT_KEY, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, name_in
-from fleet.version import DECRYPTS_SECRETS, require
 from kernel._defects import report_if_defect
 from kernel.actor import handles
 from kernel.errors import Failed
@@ -25,7 +24,6 @@ from kernel.ports import PrivateFile, Rng
 from transport.router import Router
 
 from .operator.command import Command
-from .replica.distance import stored_machines
 from .replica.messages import Query, Range, ReplicaStatus, Status
 from .store_client import StoreClient
 
@@ -207,7 +205,6 @@ class SecretKeys(StoreClient):
 
         ``revision``: of the current key's record.  If another voter is faster, its key is used.
         """
-        require(DECRYPTS_SECRETS, await self.ask(self.raft_ref, Query(stored_machines, True), 6.0))
         draw = self._rng.token
         spare = self._spare = self._spare or Keyring(f"{draw()[:16]} {(draw() + draw())[: 2 * KEY_BYTES]}")
         [key] = spare.keys

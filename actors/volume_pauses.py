@@ -22,7 +22,7 @@ class Quiesce(Struct, frozen=True, tag=True):
 
     volumes: dict[str, Stored]
     pause: str = ""
-    seconds: float = PAUSE_S  # the limit of the pause; hosts before 0.6.0 ignore it
+    seconds: float = PAUSE_S  # the limit of the pause
 
 
 class Resume(Struct, frozen=True, tag=True):

@@ -26,7 +26,7 @@ from fleet.volumes.pauses import Pauses
 from kernel._defects import report_if_defect
 from kernel.actor import Actor, handles
 from kernel.backups import ListingProgress, Repository, Snapshot
-from kernel.errors import ArgosyError, BadRequest, Failed, code_of
+from kernel.errors import ArgosyError, BadRequest, Failed
 from kernel.ports import Rng, Space, VolumeError, Volumes
 from kernel.replicated import Replicated, Stored
 from transport.router import Router
@@ -98,7 +98,7 @@ class ListBackups(Struct, frozen=True, tag=True):
     repository: Repository
     create: bool = False
     machine: str = ""
-    #: The answer has only the lowest ids, and nothing else of their snapshots.  Versions before 0.7.0 ignore this.
+    #: The answer has only the lowest ids, and nothing else of their snapshots.
     is_sample: bool = False
 
 
@@ -200,18 +200,12 @@ class Workers:
     ) -> list[Snapshot]:
         """Return the snapshots in a repository of any size.  ``token`` must be unique."""
         snapshots: list[Snapshot] = []
-        try:
-            while True:
-                page = await self.ask(machine, FollowListing(repository, token, len(snapshots)), ListingPage, LIST_S)
-                snapshots += page.snapshots
-                if page.is_last:
-                    return snapshots
-                report(page.progress)
-        except Exception as error:
-            report_if_defect(error)
-            if code_of(error) != BadRequest.code:
-                raise
-        return await self.backups(machine, repository)  # versions before 0.7.0 cannot read that request
+        while True:
+            page = await self.ask(machine, FollowListing(repository, token, len(snapshots)), ListingPage, LIST_S)
+            snapshots += page.snapshots
+            if page.is_last:
+                return snapshots
+            report(page.progress)
 
     async def sample(self, machine: str, repository: Repository, create: bool = False, through: str = "") -> set[str]:
         """Return some ids of a repository's snapshots.  ``through`` is the machine that forwards the request."""
@@ -219,15 +213,8 @@ class Workers:
         return {snapshot.id for snapshot in await self.ask(through or machine, request, list[Snapshot], 2 * LIST_S)}
 
     async def identify(self, machine: str, repository: Repository) -> str:
-        """Open a repository and return its id, which is empty if the machine's version is older than 0.9.0."""
-        try:
-            return await self.ask(machine, IdentifyRepository(repository), str, LIST_S)
-        except Exception as error:
-            report_if_defect(error)
-            if code_of(error) != BadRequest.code:
-                raise
-        await self.sample(machine, repository)
-        return ""
+        """Open a repository and return its id."""
+        return await self.ask(machine, IdentifyRepository(repository), str, LIST_S)
 
     async def snapshots(self, machine: str, volume: Stored, take: str = "", delete: Iterable[str] = ()) -> Snapshots:
         """Have a machine take and delete snapshots of a replicated volume, and return those that it has then."""

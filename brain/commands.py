@@ -113,7 +113,7 @@ def client_txn(compares: Iterable[Compare], success: Iterable[Operation], failur
 def long_txn(
     compares: Iterable[Compare], success: Iterable[Operation], failure: Iterable[Operation], operations_max: int
 ) -> Command:
-    """Run a :func:`client_txn` with a higher limit of operations. Version 0.2.0 does not know this command."""
+    """Run a :func:`client_txn` with a higher limit of operations."""
     return Command([LONG_TXN, [*compares], [*success], [*failure], True, operations_max])
 
 

@@ -48,8 +48,6 @@ TREE_KEY_BYTES_MAX: Final = 4096
 TREE_DEPTH_MAX: Final = 100
 #: Argosy's own keys, which clients of the etcd APIs can neither read nor write.
 OWN_PREFIX: Final = b"/_argosy/"
-#: Keys whose values contain a unit file, and how many of those values their readers keep decoded.
-SHARING_PREFIXES: Final = TEXT_PREFIXES
 SHARED_MAX: Final = 256
 #: The key that says in which format snapshots may be written, and its values; without it the format is plain.
 FORMAT: Final = OWN_PREFIX + b"format"
@@ -241,7 +239,7 @@ class Keyspace:
 
     @property
     def is_compact(self) -> bool:
-        """Whether snapshots share texts and keep sets, too; earlier versions cannot read those."""
+        """Whether snapshots share texts and keep sets, too."""
         if self.bytes_saved <= PLAIN_SAVED_MAX:
             return False
         item = self.live.get(FORMAT)

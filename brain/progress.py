@@ -45,7 +45,6 @@ class Progress:
         self.inflight: deque[int] = deque()  # last indexes of appends that are not acknowledged
         self.inflight_at_heartbeat = 0
         self.durable = 0  # the last index that it reports to be on disk; not an acknowledgement
-        self.counted = (0, 0, 0)  # unused; kept for programs written against 0.2.0
         self.commit_sent = 0  # the latest commit index that was sent to it
         self.short_replies = 0  # replies to heartbeats, in a row, in which its log has ended before ``match``
         self.is_idle = False  # it serves no clients

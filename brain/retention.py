@@ -52,7 +52,7 @@ INITIAL: Final = Limits(HISTORY_REVISIONS, HISTORY_AGE_MS)
 #: Those of hosts whose leader keeps ``KEPT_MS``.  Operators set whole seconds, so they cannot have chosen this age.
 EXTENDED: Final = Limits(HISTORY_REVISIONS_MAX, HISTORY_AGE_MS + 1)
 #: Those of the program ``etcd``: none; and for a store that version 0.2.0 has written to, only the highest ones.
-#: One more millisecond of age says that every member can apply long transactions.
+#: One more millisecond of age permits long transactions.  A store of an earlier version may lack it.
 NONE: Final = Limits(HISTORY_REVISIONS_MAX, UNLIMITED)
 HIGHEST: Final = Limits(HISTORY_REVISIONS_MAX, UNLIMITED - 2)
 
@@ -93,13 +93,13 @@ def limits_for_hosts(store: Keyspace) -> Limits:
     return EXTENDED if is_restored or (limits == INITIAL and len(store.events) >= EXTEND_FROM) else limits
 
 
-def limits_for_members(store: Keyspace, allows_long: bool) -> Limits:
+def limits_for_members(store: Keyspace) -> Limits:
     """The limits that the store of the program ``etcd`` should have.
 
     Version 0.2.0 compacted by itself, so the clients of a store that it has written to cannot be expected to.
     """
     limits = NONE if store.keeps_all or store.revision == 1 else HIGHEST
-    return Limits(limits.revisions, limits.age_ms + int(allows_long))
+    return Limits(limits.revisions, limits.age_ms + 1)
 
 
 def is_of_members(store: Keyspace) -> bool:
@@ -108,7 +108,7 @@ def is_of_members(store: Keyspace) -> bool:
 
 
 def allows_long_txns(store: Keyspace) -> bool:
-    """Whether every member has told that it can apply :func:`commands.long_txn`."""
+    """Whether the limits permit :func:`commands.long_txn`."""
     return store.history_age_ms in (HIGHEST.age_ms + 1, NONE.age_ms + 1)
 
 

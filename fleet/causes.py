@@ -69,7 +69,7 @@ def explained(answer: str) -> str:
     return f"it is not published for {platform}; choose an image that is ({answer})"
 
 
-#: How the messages of hosts before 0.6.0 read.  These texts must not follow changes of today's messages.
+#: How the messages in records from before 0.6.0 read.  These texts must not follow changes of today's messages.
 _OLD_MESSAGES = {
     "no machine can take it": Cause.PLACEMENT,
     "it has no machine": Cause.PLACEMENT,
@@ -79,7 +79,7 @@ _OLD_MESSAGES = {
 
 
 def is_gone(error: str) -> bool:
-    """Whether the message of a host before 0.6.0 shows that a registry has deleted the digest of a release."""
+    """Whether a message stored before 0.6.0 shows that a registry has deleted the digest of a release."""
     is_absent = any(text in error for text in ("manifest unknown", "not found"))
     return (
         is_absent and re.search(rf"image (?!{re.escape(CLUSTER)})\S+@sha256:\S+ could not be pulled", error) is not None

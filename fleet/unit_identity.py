@@ -75,7 +75,7 @@ def parse_keys(value: str, expand: Callable[[str], str]) -> list[KeyRight]:
 
 
 def has_bare_keys(value: str) -> bool:
-    """Return whether a valid ``Keys=`` has a prefix, or a key that may lack the leading slash. 0.10.0 refuses both."""
+    """Return whether a valid ``Keys=`` has a prefix, or a key that may lack the leading slash."""
     entries = filter(None, map(str.split, value.split(",")))
     return any(words[2:] or not _ROOTED.match(words[0]) for words in entries)
 

@@ -270,9 +270,6 @@ class Activity(NamedTuple):
     accepting: tuple[int, ...] = ()
     #: The connections on which they have spoken last, or whose own process in the database is busy.
     awaiting: frozenset[str] = frozenset()
-    #: These two are unused, and kept for programs written against 0.10.0.
-    idle_s: Mapping[str, float] = MappingProxyType({})
-    commands: Mapping[int, str] = MappingProxyType({})
     #: What each connection has carried, if that is known.
     exchanges: Mapping[str, Exchange] = MappingProxyType({})
     #: How often they have written to each file in a volume or a bound folder since the previous look, by its path.

@@ -124,7 +124,7 @@ class CertificateKeeper:
         else:
             try:
                 is_new = await self._fetch_keys(others)
-            except Exception as error:  # A voter before 0.11.0 gives a standby no keys, but renews its certificate.
+            except Exception as error:  # The certificate can be renewed without the keys.
                 refusal = error
                 is_new = await self._fetch_authorities(others)
         if votes and status.leader == self._machine and self._identity.succeed():
@@ -153,7 +153,7 @@ class CertificateKeeper:
         for voter in others:
             try:
                 answer = await self._ask(voter, identity_verbs.AUTHORITY_KEYS.of(proof))
-            except Exception as error:  # it is down, or runs an older version
+            except Exception as error:  # it is down
                 failure = error
                 continue
             is_new |= self._identity.trust(answer["authorities"], answer["keys"])

@@ -91,7 +91,7 @@ class ServerCertificate:
         for voter in (await self._status()).voters:
             try:
                 answer = await self._ask(voter, command)
-            except Exception as error:  # it is down, has no key, or runs an older version
+            except Exception as error:  # it is down, or has no key
                 failure = error
                 continue
             if refused := [name for name in self._names if name not in answer["names"]]:

@@ -179,15 +179,10 @@ class BootRecord(_Stored):
         if self.rollback is not None and self.wants_rollback:
             self.rollback.failure = reason
 
-    def begin_rollback(self, seconds: float, keeps_baseline: bool) -> None:
-        """Start the previous system on trial. The present one counts as bad, which every version respects.
-
-        A system that knows no baseline would leave it for the next update, so it must not get one.
-        """
+    def begin_rollback(self, seconds: float) -> None:
+        """Start the previous system on trial. The present one counts as bad, which every version respects."""
         if not self.wants_rollback:
             raise ValueError("the rollback was canceled")
-        if not keeps_baseline:
-            self._clear_baseline()
         self._mark_bad(self.active, "an administrator has rolled it back", LEFT)
         self._try(self.other, seconds)
 

@@ -44,7 +44,7 @@ class Finding(Struct, frozen=True):
     has_changed: bool = False
     #: the volumes that this machine has copied it into, the latest first; versions before 0.7.0 kept no record
     copies: tuple[str, ...] = ()
-    #: a path without its symbolic links; versions before 0.7.0 do not tell
+    #: a path without its symbolic links
     real_path: str = ""
     #: the host names under which it has data, the newest first, unless one of them is that of an instance
     filed_under: tuple[str, ...] = ()
@@ -96,5 +96,5 @@ class Findings(Struct, frozen=True):
     returning: tuple[ComposeContainer, ...] = ()
     #: the paths that have held data of a unit, and are missing
     missing: tuple[str, ...] = ()
-    #: the containers of the projects, and those that write to what was found; versions before 0.8.0 name none
+    #: the containers of the projects, and those that write to what was found
     named: tuple[NamedContainer, ...] = ()

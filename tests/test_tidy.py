@@ -481,7 +481,6 @@ def test_message_numbers_are_unique_and_stable() -> None:
         30: "Command",
         40: "AgentPropose",
         41: "AgentRange",
-        42: "AgentFollow",
         43: "AgentStatus",
         45: "RelayOpen",
         46: "RelayMore",

@@ -50,7 +50,7 @@ LONG_LIST: Final = 20_000
 ASK_S_DEFAULT: Final = 10.0
 #: Bytes above which an answer or a command would hold up the renewals of leases on the control lane.
 LARGE_BYTES: Final = 32 * 1024
-#: The router itself answers an ask for this path, on the bulk lane. A host before 0.8.0 finds no such actor.
+#: The router itself answers an ask for this path, on the bulk lane.
 _BULK_LINK: Final = "bulk-link"
 
 

@@ -2,8 +2,8 @@
 
 The agent replaces the Raft peer and answers the same messages by asking one voter's agent server.  It fails over
 to another voter when that one does not answer or cannot serve.  The events of all watches come in one stream
-(``stream_client.py``).  A voter before 0.6.0 has no streams, so each watch is polled there with requests of its own.
-Either way, each watch knows its next revision, and another voter continues exactly where the last one stopped.
+(``stream_client.py``).  Each watch knows its next revision, so another voter continues exactly where the last one
+stopped.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from typing import Any
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
-from brain.store import Event, Item, StoreError
+from brain.store import Item, StoreError
 from fleet.cluster._standby import servers
 from fleet.cluster.leases import LEASE_S, RENEW_SHARE, FleetSize
 from kernel._defects import report_if_defect
 from kernel.actor import Actor, handles
-from kernel.errors import CodedError, ExpectedError
+from kernel.errors import ExpectedError
 from kernel.mailbox import Promise
 from metrics.sample import Sample
 from transport.errors import NoLinkError, RemoteError
@@ -53,19 +53,8 @@ from ..replica.messages import (
 )
 from ._roll_call import RollCall
 from .errors import NotAllowed, UnknownAgent
-from .followers import FollowedRange, Followers, event_from_wire
-from .messages import (
-    WATCHES_MAX,
-    AgentFollow,
-    AgentPropose,
-    AgentRange,
-    AgentReads,
-    AgentStatus,
-    LeaseRests,
-    QuietWatch,
-    VoterStatus,
-    unpacked,
-)
+from .followers import Followers
+from .messages import WATCHES_MAX, AgentPropose, AgentRange, AgentReads, AgentStatus, LeaseRests, VoterStatus, unpacked
 from .read_batches import ReadBatches
 from .read_window import ReadWindow
 from .shared_ranges import is_shared
@@ -90,11 +79,6 @@ _RESTING_WAIT_S = 20.0
 _SPARING_CHOICES = 2
 #: The share of the lease after which a renewal counts as late. The voters have as long to answer the roll call.
 _LATE_SHARE = 1 / 16
-#: Seconds that a request for events may wait, and that its answer may take beyond that.
-FOLLOW_S = 600.0
-FOLLOW_GRACE_S = 3.0
-#: Seconds that it waits at most at a voter before 0.5.0, whose status lacks the progress of watches.
-_OLD_FOLLOW_S = 30.0
 #: Seconds between two checks that the voter's kernel answers, and of silence after which another voter is chosen.
 PROBE_S = 1.0
 _SILENT_S = 2.25
@@ -141,7 +125,6 @@ class Voters:
     failovers: int = 0  # how often another one was chosen because that one failed
     status: ReplicaStatus | None = None  # the last that one of them sent
     is_large: bool = False  # the fleet, according to that status
-    has_stream: bool = True  # False while the voter has an earlier version, so that each watch takes a request
 
     def names(self) -> dict[str, str]:
         """Names of the members, by id."""
@@ -160,7 +143,7 @@ class Agent(Actor):
         self._voters = Voters(dict(seeds))
         self.show(self._voters)
         self._follows = Followers(self, self._on_watch_refused)
-        link = VoterLink(lambda: self._voters.asked, self._ask_voter, self._next_pause_s, self._begin_polling)
+        link = VoterLink(lambda: self._voters.asked, self._ask_voter, self._next_pause_s)
         self._stream = StreamClient(self, self._follows, link)
         self._next_search_at = 0.0  # for a voter with room for more watches
         self._status_due = 0.0
@@ -175,15 +158,10 @@ class Agent(Actor):
         self._next_read_at = 0.0
         self._reads = ReadWindow(self)
         self._batches = ReadBatches(self, self._read)
-        self._sends_batches = False
         self._next_relief_at = 0.0  # the next search for a follower, while the leader serves this machine
         self._awaited: dict[Promise, str] = {}  # answers for which it waits only while it stays with their voter
         self._probed = ""  # the voter whose kernel is asked
         self._refused_at: dict[str, float] = {}  # voters that say this machine is not an agent
-
-    @property
-    def _is_polling(self) -> bool:
-        return not self._voters.has_stream
 
     @property
     def _spared_leader(self) -> str:
@@ -261,10 +239,6 @@ class Agent(Actor):
         This waits for an answer of its actors: if all voters are overloaded, moving watches would add to the load.
         """
         self._has_failed_over = False
-        if self._is_polling:  # the new voter may have streams
-            self._voters.has_stream = True
-            for watch, follower in self._follows.items():
-                self._end_poll(watch, follower)
         self._stream.move()
 
     async def _ask(self, message: Any, patience: float, may_repeat: bool = True) -> Any:
@@ -376,15 +350,9 @@ class Agent(Actor):
             self.system.publish(FleetSize(status.is_large))
         self._voters.status = status
         self._voters.is_large = status.is_large
-        self._sends_batches = status.is_large and status.takes_batches
         if status.is_large and not self._probed:
             self._probe()
-        if not self._is_polling:
-            self._stream.note_progress(status.stream, sent)
-        elif status.quiet is not None:
-            self._note_progress(status.quiet, sent)
-        else:
-            self._note_progress([], sent - _OLD_FOLLOW_S - FOLLOW_GRACE_S)
+        self._stream.note_progress(status.stream, sent)
         if not self._has_failed_over:
             self._status_due = self.now() + VOTERS_S - POLL_S / 2  # the nearest poll
         members = servers(status.voters, status.learners)
@@ -476,7 +444,7 @@ class Agent(Actor):
     async def _on_range(self, message: Range) -> tuple[int, list[tuple[bytes, Item | None]]]:
         """Always linearizable: there is no copy here that could be older."""
         can_join = is_shared(message.key) and not message.revision and not is_urgent_read(self.machine, message.key)
-        if can_join and self._sends_batches and (reading := await self._batches.read((message.key, message.end))):
+        if can_join and self._voters.is_large and (reading := await self._batches.read((message.key, message.end))):
             revision, items = reading
             return revision, items[: message.limit or None]
         found: list[tuple[bytes, Item | None]] = []
@@ -541,24 +509,16 @@ class Agent(Actor):
         if not message.start:
             raise ReplicaError(NO_LEADER, "a watch on a machine that is not a voter needs a start revision")
         answer = Promise()
-        watch = self._follows.open(message, answer)
-        if self._is_polling:
-            self._follow(watch)
-        else:
-            self._stream.add(watch)
+        self._stream.add(self._follows.open(message, answer))
         return answer
 
     @handles(Unwatch)
     def _on_unwatch(self, message: Unwatch) -> None:
-        follower = self._follows.pop(message.watch, None)
-        if follower is not None and self._is_polling:
-            self._end_poll(message.watch, follower)
-        elif follower is not None:
+        if self._follows.pop(message.watch, None) is not None:
             self._stream.drop(message.watch)
 
     def _on_watch_refused(self, code: str) -> None:
-        """A voter before 0.6.0 has no code of its own for its limit."""
-        if (code == WATCHES_MAX or self._is_polling) and self.now() >= self._next_search_at:
+        if code == WATCHES_MAX and self.now() >= self._next_search_at:
             self._next_search_at = self.now() + _SEARCH_S
             self.start_task(self._leave_full_voter())
 
@@ -576,69 +536,3 @@ class Agent(Actor):
                 self._voters.asked = voter
                 self._move_watches()
                 return
-
-    # -- watches at a voter before 0.6.0 -----------------------------------------------------------
-
-    def _begin_polling(self) -> None:
-        self._voters.has_stream = False
-        for watch in list(self._follows):
-            self._follow(watch)
-
-    def _end_poll(self, watch: int, follower: FollowedRange) -> None:
-        """A request that does not wait replaces the open one, so that the chosen voter soon forgets it, too."""
-        follower.round += 1
-        if follower.voter == self._voters.asked:
-            request = AgentFollow(watch, follower.message.key, follower.message.end, follower.next, 0)
-            self.ask_then(self._router.ref(follower.voter, "desk"), request, VOTER_S, lambda *_: None)
-        follower.voter = ""
-
-    def _note_progress(self, quiet: list[QuietWatch], sent: float) -> None:
-        """Advance the quiet watches.  Repeat the other requests from before ``sent``: a frame may have been lost."""
-        waiting = {(one.watch, one.key, one.end): one for one in quiet}
-        for watch, follower in list(self._follows.items()):
-            one = waiting.get((watch, follower.message.key, follower.message.end))
-            if one is not None and one.first <= follower.next:
-                follower.next = max(follower.next, one.last + 1)
-            elif follower.asked <= sent:
-                self._follow(watch)
-
-    def _follow(self, watch: int) -> None:
-        """Ask for a watch's next events, superseding any earlier request."""
-        follower = self._follows.get(watch)
-        if follower is not None:
-            follower.round += 1
-            self.start_task(self._follow_on(watch, follower, follower.round))
-
-    async def _follow_on(self, watch: int, follower: FollowedRange, now: int) -> None:
-        wanted = follower.message
-        pause_s = AGAIN_S
-        while self._follows.get(watch) is follower and follower.round == now:
-            follower.asked, follower.voter = self.now(), self._voters.asked
-            wait_s = FOLLOW_S if follower.opening is None else 0.0  # any answer shows that the voter accepts it
-            request = AgentFollow(watch, wanted.key, wanted.end, follower.next, int(wait_s * 1000))
-            events: list[Event] | None = None
-            ending: CodedError | None = None
-            try:
-                answer = await self._ask_voter(request, FOLLOW_S + FOLLOW_GRACE_S)
-                events = [event_from_wire(fields) for fields in answer]
-            except StoreError as error:
-                ending = error if error.code not in _LATE else None
-            except ReplicaError as error:
-                ending = error if error.code == NotAllowed.code else None
-            except (TypeError, ValueError) as error:
-                logger.warning("voter %s: its events cannot be read: %s", self._voters.asked, error)
-            except _NoAnswer as error:
-                logger.debug("no events of watch %d: %s", watch, error)
-            if self._follows.get(watch) is not follower or follower.round != now:
-                return
-            if ending is not None:
-                self._follows.end(watch, ending.code, str(ending))
-            elif events is None:
-                if self.now() - follower.asked > VOTERS_S:  # unrelated to earlier failures
-                    pause_s = AGAIN_S
-                await self.sleep(pause_s)
-                pause_s = self._next_pause_s(pause_s)
-            else:
-                pause_s = AGAIN_S
-                self._follows.accept(watch)
-                self._follows.deliver(watch, events)

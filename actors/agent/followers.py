@@ -1,4 +1,4 @@
-"""The watches that the actors of an agent have opened, whichever way their events arrive."""
+"""The watches that the actors of an agent have opened."""
 
 from __future__ import annotations
 
@@ -28,9 +28,6 @@ class FollowedRange:
     message: Watch
     next: int  # the first revision that it has not received
     opening: tuple[Promise, Timer] | None  # the answer to the actor and its deadline, until a voter accepts the watch
-    round: int = 0  # of polls: answers to earlier rounds are ignored
-    asked: float = 0.0  # the time of the last poll
-    voter: str = ""  # that was polled
 
 
 class Followers(dict[int, FollowedRange]):

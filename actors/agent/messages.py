@@ -21,6 +21,8 @@ STREAM_WAIT_S = 500.0
 STREAM_ADDED_MAX = 256
 #: The code with which a voter refuses a watch of a stream because of a limit.
 WATCHES_MAX = "watches_max"
+#: Bytes of keys and values in one answer; an agent asks again for the rest.
+ANSWER_BYTES_MAX = 2 * 1024 * 1024
 #: Ranges that one request may read.
 RANGES_MAX = 32
 
@@ -53,7 +55,7 @@ class AgentRange:
 class AgentReads(Struct, frozen=True):
     """Ask: several shared ranges.  Answer: the revision, and the encoded items of each, or None if they do not fit.
 
-    Like :class:`AgentStream`, it travels as a map, which a voter before 0.7.0 refuses with ``not_allowed``.
+    Like :class:`AgentStream`, it travels as a map.
     """
 
     ranges: list[KeyRange]
@@ -62,23 +64,6 @@ class AgentReads(Struct, frozen=True):
 def removal_request(machine: str) -> AgentRange:
     """Return the only read that a removed machine is allowed: that of the record of its removal."""
     return AgentRange(key_of(REMOVED, machine), None, 0)
-
-
-@wire(42)
-@dataclass(frozen=True, slots=True)
-class AgentFollow:
-    """Ask: events of a range from a revision on, as soon as there are any.
-
-    ``watch``: the agent's own number for it, since several watches may follow one range.
-    Answer: a list of ``[revision, [[key, item or None], ...]]``.  If nothing changed in time, it is empty or
-    has one revision without changes, from which the next request continues.
-    """
-
-    watch: int
-    key: bytes
-    end: bytes | None
-    start: int
-    wait_ms: int
 
 
 class WantedWatch(NamedTuple):
@@ -93,8 +78,7 @@ class WantedWatch(NamedTuple):
 class AgentStream(Struct, frozen=True, omit_defaults=True):
     """Ask: the next events of all watches of an agent.  Answer: :class:`StreamAnswer`, or None if it is superseded.
 
-    It travels as a map instead of a numbered message.  A voter before 0.6.0 refuses a map with ``not_allowed``,
-    whereas it would close the link for a number that it does not know.
+    It travels as a map instead of a numbered message.
     """
 
     stream: int  # the voter's number for it; 0 opens a new one
@@ -102,7 +86,7 @@ class AgentStream(Struct, frozen=True, omit_defaults=True):
     taken: int  # the request whose answer the agent has used last
     added: list[WantedWatch] = []
     dropped: list[int] = []
-    takes_encoded: bool = False  # events of shared ranges; a voter before 0.7.0 ignores this
+    takes_encoded: bool = False  # events of shared ranges
 
 
 class StreamAnswer(NamedTuple):
@@ -111,7 +95,8 @@ class StreamAnswer(NamedTuple):
     stream: int  # 0 if the voter does not know it
     revision: int  # up to which the agent now has the events of all accepted watches
     accepted: list[int]
-    parts: list[tuple[int, list[Any] | bytes]]  # a watch and its events: as for :class:`AgentFollow`, or encoded
+    #: A watch and its events: encoded, or a list of ``[revision, [[key, item or None], ...]]``.
+    parts: list[tuple[int, list[Any] | bytes]]
     ended: list[tuple[int, str, str]]  # a watch, and the code and the text of an error
 
 
@@ -136,24 +121,13 @@ class LeaseRests:
     is_resting: bool
 
 
-class QuietWatch(NamedTuple):
-    """A request for events is waiting, and its range has not changed from revision ``first`` to revision ``last``."""
-
-    watch: int
-    key: bytes
-    end: bytes | None
-    first: int
-    last: int
-
-
 class VoterStatus(ReplicaStatus, frozen=True):
-    """A voter's status for one agent.  Earlier versions neither send nor read the fields that they lack."""
+    """A voter's status for one agent."""
 
-    quiet: list[QuietWatch] | None = None
     is_large: bool = False  # the fleet; see ``LARGE_FLEET``
     stream: StreamProgress | None = None
     watch_room: int = 0  # the watches that it could accept from a further agent
-    takes_batches: bool = False  # whether it serves :class:`AgentReads`
+    takes_batches: bool = False  # always set: agents of 0.11.0 send :class:`AgentReads` only then
     agents: int | None = None  # that it serves, with those that have left it in the last minute
 
 
@@ -168,7 +142,7 @@ class WatchCounts(Struct, frozen=True):
     watches: int  # in streams
     ranges: int  # the different ones among those
     of_one_agent: int  # the most in one stream
-    polled: int  # by agents before 0.6.0
+    polled: int = 0  # always 0: hosts of 0.11.0 require the field
 
 
 _ITEM_WIDTH = len(Item.__struct_fields__)

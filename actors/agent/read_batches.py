@@ -15,7 +15,6 @@ from kernel.mailbox import Promise
 from kernel.turns import Turns
 
 from ..replica.messages import CORRUPT, ReplicaError
-from .errors import NotAllowed
 from .messages import RANGES_MAX, AgentReads, KeyRange
 from .shared_ranges import decode_items
 
@@ -36,7 +35,7 @@ class ReadBatches:
         self._is_sending = False
 
     async def read(self, wanted: KeyRange) -> Reading | None:
-        """Read a range. None means that it needs a request of its own, for its size or for an earlier voter."""
+        """Read a range. None means that it needs a request of its own because of its size."""
         answer = Promise()
         self._waiting.setdefault(wanted, []).append(answer)
         if not self._is_sending:
@@ -65,12 +64,7 @@ class ReadBatches:
         self._is_sending = False
 
     async def _send(self, ranges: list[KeyRange]) -> list[Reading | None]:
-        try:
-            answer = await self._ask(AgentReads(ranges))
-        except ReplicaError as error:
-            if error.code != NotAllowed.code:
-                raise
-            return [None] * len(ranges)
+        answer = await self._ask(AgentReads(ranges))
         try:
             revision, parts = convert(answer, tuple[int, list[bytes | None]], builtin_types=(bytes,))
             if len(parts) != len(ranges):

@@ -41,11 +41,10 @@ from ..store_client import StoreClient
 from . import rights
 from ._own_keys import has_lease
 from .errors import NotAllowed, UnknownAgent
-from .follows import ANSWER_BYTES_MAX, UNUSED_S, Follows
 from .messages import (
+    ANSWER_BYTES_MAX,
     RANGES_MAX,
     STREAM_ADDED_MAX,
-    AgentFollow,
     AgentPropose,
     AgentRange,
     AgentReads,
@@ -61,7 +60,7 @@ from .messages import (
 from .read_rounds import ReadRounds
 from .renewals import Renewals
 from .shared_ranges import is_shared, read_ranges
-from .streams import Streams
+from .streams import UNUSED_S, Streams
 from .urgency import is_urgent_read, serves_stop
 from .writes import SharedWrites, can_share, too_many_writes
 
@@ -111,7 +110,6 @@ class AgentServer(StoreClient):
         self._secret_keys = secret_keys
         self._known: Any = None
         self._size: FleetSize | None = None
-        self._follows = Follows(self)  # of agents before 0.6.0
         self._streams = Streams(self)
         self._shared = SharedWrites(self, lambda: len(self._known.items))
         self._renewals = Renewals(self, self._lease_ms, self._renew_alone)
@@ -129,7 +127,6 @@ class AgentServer(StoreClient):
     def on_start(self) -> None:
         """Mirror the records of the agents."""
         self._known = self.mirror(AGENTS, self._publish_size, self._publish_size)
-        self.every(UNUSED_S / 4, self._follows.end_unused)
         self.every(UNUSED_S / 4, self._streams.sweep)
 
     def _publish_size(self, *_: object) -> None:
@@ -147,20 +144,18 @@ class AgentServer(StoreClient):
             raise too_many_writes()
         is_read = isinstance(message, AgentRange) and not is_urgent_read(agent, message.key)
         if is_read or isinstance(message, AgentStatus | AgentReads):
-            self._follows.keep(agent)
             self._streams.keep(agent)
             raise ReplicaError(TIMED_OUT, "too many requests are waiting at this voter; try again later")
 
     @handles(ReplicaUp)
     def _on_replica_up(self, message: ReplicaUp) -> None:
         super()._on_replica_up(message)
-        self._follows.end_all()
         self._streams.end_all()
 
     @handles(CountWatches)
     def _on_count_watches(self, _: CountWatches) -> WatchCounts:
         streams = self._streams
-        return WatchCounts(streams.watches, streams.ranges, streams.largest, self._follows.count)
+        return WatchCounts(streams.watches, streams.ranges, streams.largest)
 
     @handles(FromAgent)
     def _from_agent(self, envelope: FromAgent) -> Awaitable[Any]:
@@ -316,21 +311,15 @@ class AgentServer(StoreClient):
     async def _status(self, agent: str, _: AgentStatus) -> VoterStatus:
         status: ReplicaStatus = await self.ask(self.raft_ref, Status(), 3.0)
         is_large = is_large_fleet(len(self._known.items))
-        quiet = await self._follows.quiet(agent)
         self._streams.keep(agent)
         return VoterStatus(
             **asdict(status),
-            quiet=quiet,
             is_large=is_large,
             stream=self._streams.progress(agent),
             watch_room=self._streams.room(),
             takes_batches=True,
             agents=len(self._streams),
         )
-
-    def _follow(self, agent: str, message: AgentFollow) -> Promise:
-        rights.check_watch(agent, message.key, message.end)
-        return self._follows.ask(agent, message)
 
     def _stream(self, agent: str, message: AgentStream) -> Promise:
         return self._streams.ask(agent, message)
@@ -360,7 +349,6 @@ _SERVES: dict[type, Callable[[AgentServer, str, Any], Awaitable[Any]]] = {
     AgentPropose: AgentServer._propose,
     AgentRange: AgentServer._range,
     AgentReads: AgentServer._reads,
-    AgentFollow: AgentServer._follow,
     AgentStream: AgentServer._stream,
     AgentStatus: AgentServer._status,
     KeepAlive: AgentServer._keep_alive,

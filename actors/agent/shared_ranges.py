@@ -15,8 +15,7 @@ from fleet.network.records import MEMBERS, SUBNETS
 from fleet.network.services import ALIASES, SERVICES
 from fleet.records import ENDPOINTS
 
-from .follows import ANSWER_BYTES_MAX
-from .messages import KeyRange
+from .messages import ANSWER_BYTES_MAX, KeyRange
 
 #: The most keys of a range that is read together with others. A larger one is read in pages.
 _KEYS_MAX = 1_000

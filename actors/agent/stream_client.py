@@ -15,10 +15,8 @@ from msgspec import convert
 
 from brain.store import Event
 from kernel._defects import report_if_defect
-from kernel.errors import code_of
 from kernel.turns import Turns
 
-from .errors import NotAllowed
 from .followers import Followers, event_from_wire
 from .messages import STREAM_ADDED_MAX, STREAM_WAIT_S, AgentStream, StreamAnswer, StreamProgress, WantedWatch
 from .shared_ranges import decode_events
@@ -48,7 +46,6 @@ class VoterLink(NamedTuple):
     chosen: Callable[[], str]  # the voter that gets the requests
     ask: Callable[[Any, float], Awaitable[Any]]  # asks that voter, and chooses another one if it fails
     next_pause_s: Callable[[float], float]  # the pause after a failure, from the previous pause
-    on_unsupported: Callable[[], None]  # that voter has a version without streams
 
 
 class StreamClient:
@@ -89,7 +86,7 @@ class StreamClient:
         if self._voter != self._link.chosen():
             self._send()
 
-    def close(self) -> None:
+    def _close(self) -> None:
         """Stop asking.  Each watch then has the revision from which it must be continued."""
         self._request += 1
         self._waiting_since = None
@@ -128,7 +125,7 @@ class StreamClient:
 
     def _send(self) -> None:
         if self._voter != self._link.chosen():
-            self.close()
+            self._close()
             self._voter = self._link.chosen()
             self._missing = dict.fromkeys(self._followers)
         self._request += 1
@@ -172,7 +169,7 @@ class StreamClient:
         if is_change:
             self._repeat_s = min(max(_REPEAT_S, _SLACK * (turns.now() - sent)), _REPEAT_S_MAX)
         if answer is not None and not answer.stream:  # the voter has forgotten it
-            self.close()
+            self._close()
         elif answer is not None:
             self._take(request, answer, parts)
         self._send()
@@ -181,10 +178,6 @@ class StreamClient:
         if request.request != self._request:
             return
         self._waiting_since = None
-        if code_of(error) == NotAllowed.code and self._voter == self._link.chosen():
-            self.close()
-            self._link.on_unsupported()
-            return
         logger.debug("no events from voter %s: %s", self._voter, error)
         self._pause_s = self._link.next_pause_s(self._pause_s)
         self._turns.after(self._pause_s, partial(self._send_after, request.request))

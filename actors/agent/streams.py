@@ -20,8 +20,7 @@ from ..replica.watches import bytes_of
 from ..store_client import Feed, StoreClient
 from . import rights
 from .errors import NotAllowed
-from .follows import ANSWER_BYTES_MAX, UNUSED_S
-from .messages import STREAM_WAIT_S, WATCHES_MAX, AgentStream, StreamProgress, WantedWatch, packed
+from .messages import ANSWER_BYTES_MAX, STREAM_WAIT_S, WATCHES_MAX, AgentStream, StreamProgress, WantedWatch, packed
 from .range_logs import RangeLog, RangeLogs
 from .shared_ranges import is_shared, join_events
 from .urgency import awaited_by, is_vital
@@ -32,6 +31,8 @@ AGENT_WATCHES_MAX = 20_000
 VOTER_WATCHES_MAX = 4_000_000
 #: Different ranges that all agents follow at one voter, at about 1,300 bytes each.
 VOTER_RANGES_MAX = 250_000
+#: Seconds after which the stream of an agent that has not been heard of is dropped.
+UNUSED_S = 60.0
 #: Vital ranges that are accepted beyond that limit.
 _VITAL_RANGES_MAX = 50_000
 #: Past revisions that are examined for one request.  The agent asks again for the watches that are left.

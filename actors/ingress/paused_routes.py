@@ -15,7 +15,7 @@ from fleet.withdrawal import DELAY_S
 
 from ..store_client import StoreClient
 
-#: The age in seconds of a record that a leader of an earlier version has left behind.  It allows for wrong clocks.
+#: The age in seconds of a record that a leader has left behind.  It allows for wrong clocks.
 _ABANDONED_S = 300.0
 #: Seconds by which a timer is set late.  Rounding could otherwise leave a rest that is too short for the clock.
 _LATE_S = 0.01

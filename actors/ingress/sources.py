@@ -18,7 +18,6 @@ from fleet.records import ENDPOINTS, EndpointRecord, name_in
 from fleet.unitfile.ingress.routes import host_of
 from kernel.actor import Timer
 
-from ..agent.errors import NotAllowed
 from ..store_client import StoreClient
 from ..stored_geography import GeographyMirror
 from ._login_servers import LoginServers
@@ -95,10 +94,10 @@ class Sources:
 
     @property
     def front(self) -> Front | None:
-        """None until it has been read.  A voter of an earlier version refuses that to agents, and has none."""
+        """None until it has been read."""
         if item := self._front.items.get(FRONT):
             return Front.load(item.value)
-        return Front() if self._front.ready or self._front.last_error == NotAllowed.code else None
+        return Front() if self._front.ready else None
 
     def wanted(self, shares_checks: bool = False) -> Wanted | None:
         """None until the routes and endpoints have been read: an empty table must never replace a good one."""

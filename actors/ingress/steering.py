@@ -17,7 +17,6 @@ from fleet.records import MACHINES, ORDERS, SECRETS, MachineRecord, Orders, key_
 from fleet.steering.election import Candidate
 from fleet.steering.ports import Obstacle, Providers, SteeringError
 from fleet.steering.records import Election
-from fleet.version import STEERS_VISITORS, is_older
 from kernel.actor import Ref
 from transport.router import Router
 
@@ -56,9 +55,8 @@ def candidates_of(serving: Iterable[bytes], config: IngressConfig, find: Find) -
         metadata = orders.merged(record.metadata)
         verdict = verdict_on(machine, record, find)
         is_leaving = verdict.is_draining or verdict.shuts_down or not is_selected(config, metadata)
-        is_downgraded = is_older(record.argosy, STEERS_VISITORS)
         is_suspect = verdict.is_quarantined or orders.is_on_probation
-        found[machine] = Candidate(record.name, is_leaving or is_downgraded or is_suspect, metadata, verdict)
+        found[machine] = Candidate(record.name, is_leaving or is_suspect, metadata, verdict)
         if len(found) == PEERS_MAX:
             break
     return found

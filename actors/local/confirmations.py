@@ -20,20 +20,18 @@ NAMED_MAX = 5
 _NOTICE_S = 1.0
 
 
-async def await_pause(owner: StoreClient, endpoint: EndpointRecord, is_shutdown: bool) -> str:
-    """Wait for the confirmations of a unit's pause, if it has one, and return what is still missing."""
-    return await await_held_routes(owner, endpoint, is_shutdown) or ""
-
-
 async def await_held_routes(owner: StoreClient, endpoint: EndpointRecord, is_shutdown: bool) -> str | None:
-    """Do the same, but return None if no route is paused for the unit."""
+    """Wait until every ingress holds the routes that are paused for a unit.
+
+    Return what is missing at the end, or None if no route is paused.
+    """
     store = StoreAccess(owner, owner.raft_ref)
     try:
         if is_shutdown and await store.get(CONFIG, IN_FLIGHT_S) is not None:
             await owner.sleep(_NOTICE_S)
         item = await store.get(key_of(PAUSES, endpoint.unit), IN_FLIGHT_S)
         item = item or await store.get(key_of(PAUSES, under_other_name(endpoint.unit)), IN_FLIGHT_S)
-    except Exception as error:  # There is no quorum, or a voter of an earlier version refuses that key to agents.
+    except Exception as error:  # There is no quorum.
         report_if_defect(error)
         return None
     if item is None:

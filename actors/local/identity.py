@@ -9,9 +9,6 @@ from fleet.records import MachineRecord
 from fleet.unitfile.draft import MachineSpecifiers
 from fleet.version import VERSION, is_older
 
-#: The first version that reads the compact format of snapshots.
-_READS_COMPACT = "0.3.0"
-
 
 @dataclass(frozen=True, slots=True)
 class Identity:
@@ -95,5 +92,5 @@ class Identity:
             ingress_http=self.ingress_http,
             exposed_listeners=self.exposed_listeners,
             closes_keys=self.closes_keys,
-            reads_compact=not is_older(argosy, _READS_COMPACT),
+            reads_compact=True,
         )

@@ -85,8 +85,6 @@ class MachineLease:
         self.pending = 0
         #: whether a previous host process held a lease since the machine was booted
         self.resumes = False
-        #: whether this lease was taken over from a host process that did not maintain endpoint records
-        self.may_have_stale_endpoints = False
         self._turns = turns
         self._store = store
         self._ports = ports
@@ -153,7 +151,6 @@ class MachineLease:
             # a restart's lease is too long to detect failures
             if self.resumes and not former.restarting and not self._is_on_trial:
                 self.id = alive.lease
-                self.may_have_stale_endpoints = not former.writes_endpoints
                 self._turns.start_task(self._register_again())
         self._former_known = True
         self._turns.every(KEEP_ALIVE_S, self._keep)

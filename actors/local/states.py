@@ -30,10 +30,11 @@ from kernel.errors import code_of
 from kernel.mailbox import Promise
 from kernel.turns import Turns
 
+from ..agent.errors import NotAllowed
 from ..replica.messages import BUSY
 from ..store_client import is_refusal
 from ..unit.messages import Placement
-from .endpoints import StoredEndpoints, is_not_allowed
+from .endpoints import StoredEndpoints
 from .lease import MachineLease
 from .store import BatchWriter, StoreAccess, put
 
@@ -141,7 +142,7 @@ class UnitStates:
         self._states: dict[str, StateRecord] = {}
         # The keys of the announcements that are stored for each unit.
         self._announced: dict[str, set[bytes]] = {}
-        self._endpoints = StoredEndpoints(turns, machine, self._rewrite_endpoint)
+        self._endpoints = StoredEndpoints()
         # The stored value of each key. It is empty if the key is bound to an earlier lease and must be written again.
         self._written: dict[bytes, bytes] = {}
         # The id of the lease that those values are bound to.
@@ -216,8 +217,6 @@ class UnitStates:
             unit = name_in(self._prefix, key)
             if unit not in self._supervised:
                 self.touch(unit)
-        if self._lease.may_have_stale_endpoints:
-            self._turns.start_task(self._endpoints.find_stale(self._store))
 
     # -- permission to start --------------------------------------------------------------------
 
@@ -270,9 +269,8 @@ class UnitStates:
                 )
             except Exception as error:
                 report_if_defect(error)
-                if is_not_allowed(error) and writer is self._claims:  # Another claim in the batch may be the cause.
-                    self._endpoints.defer()
-                    continue
+                if code_of(error) == NotAllowed.code and writer is self._claims:
+                    continue  # Another claim in the batch may be the cause.
                 if _is_busy(error):
                     self._pause_claims()
                 else:
@@ -452,9 +450,6 @@ class UnitStates:
                     del self._announced[unit]
             self._note_written(write.changes, revision)
             self._endpoints.confirm(write.endpoints, lease)
-        elif write.endpoints and is_not_allowed(error):
-            self._endpoints.defer()
-            self._changed |= dict.fromkeys(write.units)
         elif _is_busy(error):
             self._changed |= dict.fromkeys(write.units)
             self._schedule_retry()

@@ -3,22 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 
 from fleet.records._sides import unit_of
-from fleet.volumes.writes import written_by
 
 from ..storage.messages import VolumeUsers
 from ..unit.messages import Placement
-
-
-def keep_mounts(before: Placement | None, new: Placement) -> Placement:
-    """A placement with the mounts that a leader of 0.3.0 has dropped.  Such a leader names no ``writes`` either."""
-    if before is None or not before.mounts or before.fence != new.fence or new.mounts or new.writes:
-        return new
-    if before.hash == new.hash or (new.launched and written_by(new.unit, new.content)):
-        return replace(new, mounts=before.mounts, keeps_running=False)
-    return new
 
 
 class UsedVolumes:

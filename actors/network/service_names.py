@@ -48,7 +48,7 @@ FOLLOWED_MAX = 4_096
 SOUGHT_MAX = 256
 #: Services that have watches of their own; a machine that uses more watches all at once, as an ingress does.
 SINGLY_FOLLOWED_MAX = 128
-#: That limit on an agent with a stream.  Its watches are cheap, whereas the endpoints of a whole fleet are not.
+#: That limit on an agent.  Its watches are cheap, whereas the endpoints of a whole fleet are not.
 _STREAMED_MAX = 2_048
 #: Services that are brought up to date in one turn.
 BATCH_MAX = 256
@@ -258,9 +258,7 @@ class ServiceNames(StoreClient):
         self._mark(self._stale_services, name)
 
     def _singly_followed_max(self) -> int:
-        voters = self.raft_ref.view
-        has_stream = isinstance(voters, Voters) and voters.has_stream
-        return _STREAMED_MAX if has_stream else SINGLY_FOLLOWED_MAX
+        return _STREAMED_MAX if isinstance(self.raft_ref.view, Voters) else SINGLY_FOLLOWED_MAX
 
     def _on_every_reset(self) -> None:
         self._stale_services.update(self._services)

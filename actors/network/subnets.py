@@ -9,7 +9,6 @@ from brain.store import Item, prefix_end
 from fleet.network.records import CONFIG, FURTHER_ALLOWED, PEERS, SUBNETS, NetworkConfig, SubnetRecord
 from fleet.network.subnets import allocate, extend, load_peer
 from fleet.records import MACHINES, key_of, name_in
-from fleet.version import ADDS_SUBNETS, is_older, version_of
 
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 
@@ -31,8 +30,8 @@ class SubnetAllocator(LeaderActor):
         return CONFIG in self.items(CONFIG)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
-        """Of a machine's record, only its existence and its version matter."""
-        if not key.startswith(MACHINES) or item is None or before is None or _is_older(item) != _is_older(before):
+        """Of a machine's record, only its existence matters."""
+        if not key.startswith(MACHINES) or item is None or before is None:
             self.wake()
 
     async def reconcile(self) -> Round:
@@ -52,8 +51,7 @@ class SubnetAllocator(LeaderActor):
             return guards, [commands.delete(key_of(PEERS, machine)) for machine in removed]
         given = {name_in(SUBNETS, key): SubnetRecord.load(item.value) for key, item in subnets.items()}
         settings = NetworkConfig.load(config.value)
-        may_grow = not any(map(_is_older, machines.values()))
-        wanted = {machine: peer.subnets_wanted for machine, peer in peers.items()} if may_grow else {}
+        wanted = {machine: peer.subnets_wanted for machine, peer in peers.items()}
         changes = allocate(settings, peers, given, BATCH_MAX) or extend(settings, wanted, given, BATCH_MAX)
         # A write whose answer was lost may have been made, and is not in the mirror yet.
         newest = max((item.mod for item in subnets.values()), default=0)
@@ -67,11 +65,6 @@ class SubnetAllocator(LeaderActor):
             else commands.delete(key_of(SUBNETS, machine))
             for machine, record in changes.items()
         ]
-        if may_grow != (FURTHER_ALLOWED in self.items(CONFIG)):
-            operations.append(commands.put(FURTHER_ALLOWED, b"") if may_grow else commands.delete(FURTHER_ALLOWED))
+        if FURTHER_ALLOWED not in self.items(CONFIG):
+            operations.append(commands.put(FURTHER_ALLOWED, b""))
         return guards, operations
-
-
-def _is_older(machine: Item) -> bool:
-    """Return whether the host in a machine's record knows no further subnets."""
-    return is_older(version_of(machine.value), ADDS_SUBNETS)

@@ -4,7 +4,7 @@ Raft guarantees that every leader has all committed entries, so a peer need not 
 etcd can elect a leader that lacks some.  A host must then tell them from the uncommitted entries of a former leader,
 also after a restart: it keeps a lower bound of its commit index in a file, and follows no leader that contradicts it.
 
-The file is written in the background, and no write waits for it.  Version 0.2.0 ignores it.
+The file is written in the background, and no write waits for it.
 """
 
 from __future__ import annotations

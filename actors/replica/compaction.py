@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
-from typing import Any
 
 from brain import commands, retention
 from brain.commands import Command
-from brain.keyspace import OWN_PREFIX
 from brain.retention import AutoCompaction
 from brain.store import StoreError
-from fleet.version import APPLIES_LONG_TXNS, is_older
 from kernel.time_share import TimeShare
 
-from ..operator.verbs import cluster as cluster_verbs
 from .messages import Propose, ReplicaError
 from .proposals import Proposals
 from .state import Replica, Runtime
@@ -28,29 +23,19 @@ PROPOSE_S = 5.0
 BY_AGE_S = 60.0
 #: Seconds between two searches for history of Argosy's own keys that have found none to compact.
 OWN_S = 1.0
-#: Seconds between two questions for the members' versions, the same while one is unknown, and for an answer.
-VERSIONS_S = 10.0
-UNKNOWN_S = 1.0
-ANSWER_S = 5.0
-#: Written when a member turns out to be downgraded.  If it has skipped a long transaction, its next revision differs.
-DOWNGRADED = OWN_PREFIX + b"downgraded"
 
 
 class Compaction:
     """Keeps as much history as the settings say: as a host does, or as etcd does."""
 
-    def __init__(self, replica: Replica, runtime: Runtime, proposals: Proposals, control: Callable[[str], Any]) -> None:
-        """``control(machine)``: the control actor of another member."""
+    def __init__(self, replica: Replica, runtime: Runtime, proposals: Proposals) -> None:
         self._replica = replica
         self._runtime = runtime
         self._proposals = proposals
-        self._control = control
         self._is_proposing = self._is_releasing = False
         self._compacted_at = replica.now()  # by time, or when this peer started
         self._own_at = 0.0  # when that search is due
         self._revision = 0  # at the previous tick
-        self._is_old: dict[str, bool] = {}  # of the members that have told their version
-        self._asked_at = -VERSIONS_S
 
     def tick(self, now: float) -> None:
         """Release memory, and propose what is due."""
@@ -61,7 +46,6 @@ class Compaction:
             return
         auto = replica.settings.auto_compaction
         if auto is not None:
-            self._ask_for_versions(now)
             command = self._as_etcd(auto, now)
         else:
             command = self._as_host(now) if replica.leads else None
@@ -79,8 +63,6 @@ class Compaction:
     async def _propose(self, command: Command) -> None:
         term = self._replica.raft.term if self._replica.leads else 0
         try:
-            if retention.allows_long_txns(self._replica.store) and self._sees_old_member():
-                await self._proposals.propose(Propose(commands.put(DOWNGRADED, b""), PROPOSE_S, term))
             await self._proposals.propose(Propose(command, PROPOSE_S, term))
         except (ReplicaError, StoreError) as error:
             logger.debug("the command %s failed, and is repeated if it is still due: %s", command, error)
@@ -116,7 +98,7 @@ class Compaction:
         replica = self._replica
         store = self._replica.store
         quota = self._replica.settings.quota_bytes
-        limits = retention.limits_for_members(store, self._allows_long_txns())
+        limits = retention.limits_for_members(store)
         if limits != retention.limits_of(store):
             return commands.set_history(*limits)
         if not replica.leads:
@@ -128,38 +110,3 @@ class Compaction:
                 return retention.compaction_at(store, revision, quota)
         # clients of v2 cannot compact, and etcd keeps none of their history
         return retention.within_bounds(store, store.events.size_of_v2 if store.keeps_all else store.history_size, quota)
-
-    def _others(self) -> list[str]:
-        """The members whose version matters here: all for the leader, which may be too old to look after this."""
-        raft = self._replica.raft
-        members = raft.config.everyone if self._replica.leads else {raft.leader}
-        return sorted(members - {self._replica.machine, ""})
-
-    def _allows_long_txns(self) -> bool:
-        """From when the leader knows that every member can apply them, until a member is seen that cannot."""
-        if self._sees_old_member():
-            return False
-        is_known = self._replica.leads and all(member in self._is_old for member in self._others())
-        return is_known or retention.allows_long_txns(self._replica.store)
-
-    def _sees_old_member(self) -> bool:
-        return any(self._is_old.get(member) for member in self._others())
-
-    def link_down(self, member: str) -> None:
-        """A member may come back with another version."""
-        self._is_old.pop(member, None)
-
-    def _ask_for_versions(self, now: float) -> None:
-        if now - self._asked_at < UNKNOWN_S:
-            return
-        others = self._others()
-        self._is_old = {member: is_old for member, is_old in self._is_old.items() if member in others}
-        if others and (len(self._is_old) < len(others) or now - self._asked_at >= VERSIONS_S):
-            self._asked_at = now
-            self._runtime.start_task(self._learn_versions(others))
-
-    async def _learn_versions(self, members: list[str]) -> None:
-        questions = [(self._control(member), cluster_verbs.VERSION()) for member in members]
-        for member, answer in zip(members, await self._runtime.ask_all(questions, ANSWER_S), strict=True):
-            if type(answer) is dict:
-                self._is_old[member] = is_older(answer["version"], APPLIES_LONG_TXNS)

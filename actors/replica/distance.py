@@ -9,7 +9,6 @@ from __future__ import annotations
 from brain.store import Item, Store, prefix_end
 from fleet.cluster.leases import LEASE_S
 from fleet.records import ALIVE, MACHINES, MachineRecord
-from fleet.version import EXTENDS_LEASES, lacking
 
 #: The election timeout in round trips, which covers TCP's retransmissions, and its limit in seconds.
 ELECTION_ROUND_TRIPS = 10
@@ -30,13 +29,10 @@ def lease_ms(round_trip_s: float) -> int:
 
 
 def leases_to_extend(store: Store, ttl_ms: int) -> list[int]:
-    """The leases of machines with a shorter TTL; none while a voter's version cannot extend them."""
+    """The leases of machines with a shorter TTL."""
     if ttl_ms <= LEASE_S * 1000:
         return []
-    short = [lease for lease in machine_leases(store) if store.leases[lease].ttl_ms < ttl_ms]
-    if short and lacking(EXTENDS_LEASES, stored_machines(store)):
-        return []
-    return short
+    return [lease for lease in machine_leases(store) if store.leases[lease].ttl_ms < ttl_ms]
 
 
 def stored_machines(store: Store) -> list[MachineRecord]:

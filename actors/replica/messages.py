@@ -233,7 +233,7 @@ class ReplicaStatus(Record, frozen=True):
     external: bool = False  # whether an external store votes; the voters are then the hosts that may lead
     problems: list[str] | None = None  # of its machine, in the answer to ``raft.status``; None: not reported
     cannot_write: bool = False  # because of one of them
-    log_end: tuple[int, int] = (0, 0)  # term and index of its last entry; hosts of 0.2.0 do not report it
+    log_end: tuple[int, int] = (0, 0)  # term and index of its last entry
     is_current: bool = True  # whether it has caught up with a leader since it started
     is_indexed: bool = True  # whether its host has read the units, in the answer to ``raft.status``
 

@@ -22,7 +22,6 @@ from fleet.cluster.leases import LARGE_FLEET, LEASE_S, is_large_fleet
 from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
 from fleet.records import AGENTS, ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
 from fleet.storage.daemons import STORAGE_UNITS
-from fleet.version import JUDGES_STALLS, OUTLASTS_STALLS, lacking
 from kernel.ports import KNOCK_S, Net
 
 from .distance import stored_machines
@@ -92,7 +91,7 @@ class Presence:
         self._indexed_at = self._looked_at = self._records_read_at = -math.inf
         self._indexed_revision = 0
         self._places_read = 0  # since the last look
-        self._is_on = self._judges = self._is_large = False
+        self._is_large = False
         self._addresses: dict[str, str] = {}
 
     def look(self, now: float) -> bool:
@@ -180,8 +179,10 @@ class Presence:
         return machine.heard_at
 
     def _knock(self, machine: _Machine) -> None:
-        if machine.suspected_at == math.inf:
-            self._read_records(_KNOWN_S if machine.id in self._addresses else _INDEX_S)  # it may have just joined
+        is_new_suspect = machine.suspected_at == math.inf
+        may_have_joined = is_new_suspect and machine.id not in self._addresses
+        self._read_records(_INDEX_S if may_have_joined else _KNOWN_S)
+        if is_new_suspect:
             machine.suspected_at = self._now
         machine.knocked_at, machine.address = self._now, self._addresses.get(machine.id, "")
         if machine.address:
@@ -228,9 +229,7 @@ class Presence:
             stalled_s = max(stalled_s, (self._replica.log_time_ms() - record.since_ms) / 1000 - _NOTICE_S)
         if stalled_s >= max(STALL_S_MAX, self._grace.seconds):  # even if a full store refuses the verdict
             return False
-        if not self._is_holder(machine) or not self._is_enabled():
-            return False
-        if not self._is_member(machine):
+        if not self._is_holder(machine) or not self._is_member(machine):
             return False
         if self._now - machine.units_read_at >= _KNOWN_S:
             if self._defers_reading(machine):
@@ -245,15 +244,9 @@ class Presence:
         is_crowd = self._is_crowd(self._late)
         return is_crowd and (self._places_read >= _PLACES_MAX or machine.units_read_at > machine.renewed_at)
 
-    def _is_enabled(self) -> bool:
-        self._read_records()
-        return self._is_on
-
-    def _read_records(self, age_s: float = _KNOWN_S) -> None:
+    def _read_records(self, age_s: float) -> None:
         if self._now - self._records_read_at >= age_s:
             self._records_read_at, records = self._now, stored_machines(self._replica.store)
-            self._is_on = not lacking(OUTLASTS_STALLS, records)
-            self._judges = not lacking(JUDGES_STALLS, records)
             self._addresses = stalls.knock_addresses(records, self._replica.machine)
 
     def _places(self, machine: _Machine) -> dict[str, PlaceRecord]:
@@ -289,7 +282,7 @@ class Presence:
         verdicts = (
             self._grace.judge(machine.id, stall, self._now - machine.renewed_at, listened_s)
             for machine in late
-            if self._judges and (stall := self._record_of(machine)) is not None
+            if (stall := self._record_of(machine)) is not None
             if not self._has_renewed(machine.lease)
         )
         return list(chain.from_iterable(islice(filter(None, verdicts), _BATCH_MAX)))
@@ -299,8 +292,7 @@ class Presence:
         ended = ((key, item) for key, item in self._below(STALLS) if self._has_renewed(item.lease))
         for key, item in islice(ended, _BATCH_MAX):
             changes.append(commands.delete(key))
-            if self._is_enabled() and self._judges:
-                changes += self._grace.on_recovered(name_in(STALLS, key), item)
+            changes += self._grace.on_recovered(name_in(STALLS, key), item)
         return changes
 
     def _is_vital(self, machine: _Machine) -> bool:
@@ -351,7 +343,7 @@ class Presence:
             return  # a placement may be missing from the store
         for machine in self._suspects:
             is_due = self._silent_s(machine) >= self.patience_s and self._now - machine.units_read_at >= _INDEX_S
-            if is_due and self._is_dead(machine) and self._is_holder(machine) and self._is_enabled():
+            if is_due and self._is_dead(machine) and self._is_holder(machine):
                 prefix = key_of(STATES, machine.id, "")
                 states = {name_in(prefix, key): StateRecord.load(item.value) for key, item in self._below(prefix)}
                 places = self._places(machine)

@@ -104,29 +104,17 @@ class Snapshots:
         self._backups = 0
         self._sending: dict[tuple[str, int], int] = {}  # index of the snapshot, by follower and our term
         self._refused_until: dict[str, float] = {}  # followers whose disk was full
-        self._needs_plain: set[str] = set()  # followers that have refused the compact format
+        self._needs_plain: set[str] = set()  # followers that have refused the compact format, as 0.11.0 may on trial
         self._incoming: _Incoming | None = None
         #: from the last chunk until its store is in use, this peer takes no part in Raft
         self.installing = False
         self._log_idle: Promise | None = None
 
-    def note_stored(self, index: int, revision: int, is_compact: bool) -> None:
+    def note_stored(self, index: int, revision: int) -> None:
         """Note that a snapshot is on the disk."""
         if index >= self.index:
             self.index = index
             self._replica.snapshot_revision = revision
-            self._replica.snapshot_is_compact = is_compact
-
-    def _must_stay_plain(self, store: Store) -> bool:
-        """Whether, by a store's records, this machine may yet return to a version that reads only the plain format."""
-        return not self._replica.snapshot_is_compact and formats.may_roll_back(store, self._replica.machine)
-
-    def _must_wait(self) -> bool:
-        """Whether the first compact snapshot waits: for the end of a trial, or for the entries that may tell of one."""
-        replica = self._replica
-        if replica.snapshot_is_compact or not replica.store.is_compact:
-            return False
-        return not replica.is_current or self._must_stay_plain(replica.store)
 
     def _meta(self) -> Meta:
         raft = self._replica.raft
@@ -161,8 +149,7 @@ class Snapshots:
         entries_due = max(settings.snapshot_entries, (len(replica.store.events) - HISTORY_REVISIONS) // 2)
         due = entries and (entries >= entries_due or is_long or formats.is_rewriting(replica))
         if due and not self._saving and not self.installing and self._runtime.now() >= self._no_room_until:
-            if not self._must_wait():
-                self._runtime.start_task(self._save())
+            self._runtime.start_task(self._save())
 
     async def _save(self) -> None:
         replica = self._replica
@@ -187,7 +174,7 @@ class Snapshots:
         if self._saving == meta.index:
             self._saving = 0
         if is_saved:
-            self.note_stored(meta.index, image.revision, image.is_compact)
+            self.note_stored(meta.index, image.revision)
             while self._compact_log(meta.index):
                 await self._runtime.sleep(SLICE_S)
 
@@ -355,10 +342,6 @@ class Snapshots:
         except DamagedLogError as error:
             self._abandon(incoming, ReplicaError(UNREADABLE, str(error)))
             return
-        if store.was_compact and self._must_stay_plain(store):  # this peer's own store may be older than its update
-            text = "this machine may roll back to a version that cannot read the compact format"
-            self._abandon(incoming, ReplicaError(UNREADABLE, text))
-            return
         self._incoming = None
         self.installing = True
         self._saving = 0  # this peer's own snapshot, if one is being written, is out of date
@@ -375,7 +358,7 @@ class Snapshots:
             return
         self.installing = False
         self._saving = 0
-        self.note_stored(meta.index, store.revision, store.was_compact)
+        self.note_stored(meta.index, store.revision)
         logger.info("installed the leader's snapshot at index %d", meta.index)
         self._installed(meta, store, leader)
         incoming.settle(IN_USE)

@@ -146,7 +146,6 @@ class Replica:
         self.log_clock = LogClock()
         #: the revision of the snapshot on the disk, and whether it has the compact format
         self.snapshot_revision = 0
-        self.snapshot_is_compact = False
         self.quarantine = ""  # why this peer must not serve
         self.leader_since = 0.0  # when the last leader began, on this host's monotonic clock
         self.counters = Counters()

@@ -20,12 +20,15 @@ from fleet.records import (
     SECRETS,
     STATES,
     UNITS,
+    UPDATES,
     Desired,
     MachineRecord,
     StateRecord,
+    UpdateStatus,
     key_of,
     name_in,
 )
+from fleet.records.updates import State
 from fleet.storage import distances, judgement, membership, notices, releases, spread
 from fleet.storage._links import UNREACHED, Unreached, broken_link
 from fleet.storage.cluster import CLIENT_KEY, CLUSTER, FAILURE, SERVER_SEED, Member, Phase, StorageCluster
@@ -43,7 +46,6 @@ from transport.router import Router
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 from ..leader.scheduling.inventory import orders
 from ..ports import Ports
-from ..replica.formats import may_roll_back
 from ..replica.messages import Query
 from ..stored_units import new_record, unit_record
 from .access import READ_S, cluster_of, read_key, status_of
@@ -155,7 +157,7 @@ class StorageKeeper(LeaderActor):
         """Whether every member is there, and will keep its system."""
 
         def has_trial(store: Store) -> bool:
-            return any(may_roll_back(store, one.machine) for one in cluster.members)
+            return any(_may_roll_back(store, one.machine) for one in cluster.members)
 
         is_complete = all(self._item(ALIVE, one.machine) for one in cluster.members)
         return is_complete and not await self.ask(self.raft_ref, Query(has_trial), READ_S)
@@ -302,3 +304,9 @@ class StorageKeeper(LeaderActor):
 
 def _overwrite(key: bytes, item: Item | None, value: bytes) -> Transaction:
     return [commands.modified_at(key, item.mod if item is not None else 0)], [commands.put(key, value)]
+
+
+def _may_roll_back(store: Store, machine: str) -> bool:
+    """Whether a machine is in an update that it has not committed."""
+    item = store.live.get(key_of(UPDATES, machine))
+    return item is not None and UpdateStatus.load(item.value).state in (State.DRAINING, State.REBOOTING, State.TRIAL)

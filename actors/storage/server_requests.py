@@ -86,7 +86,7 @@ class Members:
         """Return an applicant with its distances to other machines, rounded down to milliseconds."""
         addresses = [other.address for other in others if other.address]
         measured: dict[str, float] = {}
-        with suppress_and_report():  # An earlier version does not know the request.
+        with suppress_and_report():  # A machine can join without its distances.
             answer = await self._ask(applicant.machine, ROUND_TRIPS, addresses=addresses)
             measured = msgspec.json.decode(answer, type=dict[str, float])
         distances = []

@@ -36,7 +36,6 @@ class Placement:
     trial: float | None = None  # while this run is on trial: the seconds for which it must stay ready
     served: Served | None = None  # what its predecessor has served, until this run is ready
     is_superseded: bool = False  # a newer version has started, so this one must not start again
-    is_blocking: bool = False  # unused; kept for programs written against 0.10.0
 
     @property
     def local_name(self) -> str:

@@ -56,11 +56,10 @@ class Withdrawal:
         """Whether the unit is leaving the traffic, and waits for its stop."""
         return self._number != 0
 
-    def begin(self, spec: UnitSpec, is_awaited: bool, is_final: bool = False, is_blocking: bool = False) -> bool:
+    def begin(self, spec: UnitSpec, is_awaited: bool, is_final: bool = False) -> bool:
         """Mark the next reports of a unit that is up; False if it waits for nothing, and may be stopped at once.
 
         ``is_awaited``: other units wait for the report that the withdrawal is over.  ``is_final``: no start follows.
-        ``is_blocking`` is ignored, and kept for programs written against 0.10.0.
         """
         network = self._context.ports.network
         has_network = network is not None and network.state.config is not None

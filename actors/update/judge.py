@@ -200,7 +200,7 @@ class Judge:
         others = self._stored.alive() - {self._router.machine}
         try:
             item = await StoreAccess(self._actor, self._actor.raft_ref).get(ROUND)
-        except Exception as error:  # Voters before 0.8.0 refuse it to an agent.
+        except Exception as error:  # There is no quorum.
             report_if_defect(error)
             logger.info("the machines without the update are not known: %s", error)
             return []

@@ -61,7 +61,6 @@ class UpdateMirror:
         self._record = key_of(MACHINES, identity.id)
         own = (self._record, self._orders, self._placements, self._states)
         self._mirrors = {prefix: follow(prefix) for prefix in (*prefixes, *own)}
-        # It does not count for ``is_ready``: voters before 0.4.0 refuse it to an agent, and move no volume along.
         self._volumes = follow(key_of(VOLUMES, identity.id, ""))
 
     @property

@@ -23,8 +23,8 @@ DRAIN_RETRY_S = 300.0
 STOP_S = CONFIRM_S_MAX + 30.0
 #: Seconds between two extensions of the lock's phase while a drain waits for images.
 _EXTEND_S = 30.0
-#: Seconds after which a drain begins without a clearance: none is given while a voter is older than 0.8.0. A leader
-#: that is merely slow still holds the drain for running work.
+#: Seconds after which a drain begins without a clearance. A leader that is merely slow still holds the drain for
+#: running work.
 _ANSWER_S = 10.0
 #: Seconds by which the leader's clock may be ahead when it stops the last units at the drain's deadline.
 _SKEW_S = 3.0

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from fleet.updates.states import Facts
-from fleet.version import JUDGES_UPDATES, is_older
 from kernel.boot_record import BootRecord, Rollback
 from kernel.ports import Slots
 
@@ -33,7 +32,6 @@ class OwnRollback:
         self._change_record = change_record
         self._drained_token = 0  # of the lock under which a drain was seen
         self._returned_token = 0  # of the lock that the updater itself gives back
-        self._clears_baseline = False  # whether the previous system does so after an update
 
     def add_facts(self, facts: Facts, order: Rollback) -> Facts:
         """Return these facts with the previous system as their target. A person has ordered it: no window applies."""
@@ -62,9 +60,8 @@ class OwnRollback:
         if objections:
             await self._change_record(lambda record: record.fail_rollback(objections[0]))
             return False
-        self._clears_baseline = not is_older(previous.argosy, JUDGES_UPDATES)
         return True
 
     async def begin_trial(self, seconds: float) -> None:
         """Have the previous system started next."""
-        await self._change_record(lambda record: record.begin_rollback(seconds, self._clears_baseline))
+        await self._change_record(lambda record: record.begin_rollback(seconds))

@@ -116,10 +116,6 @@ class OwnTurn:
         self._fit_since = self._actor.now()
         await self.change(is_installed=True, failure=failure)
 
-    async def refer(self, _: Facts) -> None:
-        """End the turn, so that the canary gets the new versions first. Only programs for 0.8.0 call this."""
-        await self.change(untested=versions.untested(self.watch.state, self.record))
-
     async def restart(self, facts: Facts) -> None:
         """Reload the ingress and restart Argosy, as needed.  The next host process continues the turn."""
         services = restarts.in_place(self.watch.state, self.record)

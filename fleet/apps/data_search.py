@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 from msgspec import Struct
-
-from ..version import CONVERTS_PATHS, GUARDS_DATA, Since
 
 
 class Search(Struct, frozen=True, omit_defaults=True):
@@ -24,15 +20,15 @@ class Search(Struct, frozen=True, omit_defaults=True):
     imports: dict[str, str] = {}
     stamps: dict[str, str] = {}
     #: ``--adopt-from``: the machines whose data counts
-    machines: Annotated[tuple[str, ...], Since(GUARDS_DATA)] = ()
+    machines: tuple[str, ...] = ()
     #: the operator has named the project, so it must have data
-    expects_project: Annotated[bool, Since(GUARDS_DATA)] = False
+    expects_project: bool = False
     #: the imports that have only hidden files, such as ``.gitkeep``
     placeholders: tuple[str, ...] = ()
     #: nothing will be copied or deployed yet, so Compose may still be running
     is_preview: bool = False
     #: ``--adopt-path``: the host paths that become volumes
-    paths: Annotated[tuple[str, ...], Since(CONVERTS_PATHS)] = ()
+    paths: tuple[str, ...] = ()
     #: ``--adopt-again``: data is copied even if another volume has an earlier copy of it
     copies_again: bool = False
     #: ``--allow-shared-data``: a database server may use the data directory of another application's

@@ -166,7 +166,7 @@ class LogSpan(Record, frozen=True, omit_defaults=True):
     until: float
     #: The run had not ended, so the times are less exact.
     is_running: bool = False
-    #: The side of the unit that has the log.  Hosts before 0.9.0 drop it.
+    #: The side of the unit that has the log.
     side: int | None = None
 
 
@@ -187,26 +187,26 @@ class Release(Record, frozen=True, omit_defaults=True):
     backed_up: str = ""  # the id of the backup that was made for it
     undoes: int = 0  # of a rollback with data: the release from before which it has the data
     relapse: str = ""  # it has failed, and this is how the live release fails, until that recovers
-    reading: Reading | None = None  # hosts before 0.5.0 drop it
+    reading: Reading | None = None
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended, because they outlasted its deadline
     clone_of: str = ""  # of a clone's first release: the application in which it was live
     rehearsal: int = 0  # the number of the rehearsal that it has passed
-    cause: Cause | None = None  # of the failure; hosts before 0.6.0 drop it
+    cause: Cause | None = None  # of the failure
     is_partly_undone: bool = False  # its rollback was stopped, because the old version fails too
     conversion: PathConversion | None = None
-    #: the parts whose routed ports it waits for, or has given up waiting for; hosts before 0.7.0 drop them
+    #: the parts whose routed ports it waits for, or has given up waiting for
     not_listening: tuple[str, ...] = ()
-    provenance: Provenance | None = None  # hosts before 0.7.0 drop it
-    #: Its changes in the words of the project's files.  Hosts before 0.8.0 drop this, and the next two fields.
+    provenance: Provenance | None = None
+    #: Its changes in the words of the project's files.
     summary: tuple[str, ...] = ()
     #: The names of the services that are spelled differently in their units, by that spelling.
     service_names: dict[str, str] = {}
     log_span: LogSpan | None = None
-    #: The parts whose new versions it has stopped while they were still starting.  Hosts before 0.10.0 drop them.
+    #: The parts whose new versions it has stopped while they were still starting.
     cut_starts: tuple[str, ...] = ()
     #: The parts whose old runs it has stopped early, because they had stopped answering.  Those hosts drop them, too.
     hung: tuple[str, ...] = ()
-    #: The part for which it was tried a second time; see ``_second_try.py``.  Hosts before 0.11.0 drop it.
+    #: The part for which it was tried a second time; see ``_second_try.py``.
     retried: str = ""
     #: The units of the jobs whose work its rollback has lost; see ``_setup_jobs.py``.  Those hosts drop them, too.
     due_jobs: tuple[str, ...] = ()
@@ -337,12 +337,11 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     stopped: tuple[str, ...] = ()
     #: Its restores skip a volume that has a copy from before a failed migration, so they are no repair.
     leaves_damage: bool = False
-    #: The host names that new instances inherit, by names such as ``shop-web@1``.  Hosts before 0.8.0 drop them.
+    #: The host names that new instances inherit, by names such as ``shop-web@1``.
     host_names: dict[str, str] = {}
     #: The parts whose new runs start before their previous ones stop, also in a rollback of this release.
     starts_first: tuple[str, ...] = ()
-    #: The parts that replace a working service, each with what visitors got from that.  Hosts before 0.10.0 drop them,
-    #: and the fields from here on.
+    #: The parts that replace a working service, each with what visitors got from that.
     replaces: dict[str, Served] = {}
     #: A person has ordered it although a service may be unable to start again.
     is_forced: bool = False
@@ -351,10 +350,9 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     obstacles: dict[str, str] = {}
     #: The parts whose starts go on after their deadline.
     overdue: tuple[str, ...] = ()
-    #: It is set when the release may get a second try, and stays during that.  Hosts before 0.11.0 drop it.
+    #: It is set when the release may get a second try, and stays during that.
     second_try: SecondTry | None = None
     #: The jobs that run after the services that they prepare, each with the units that are yet to get their new run.
-    #: Hosts before 0.11.0 drop them, and run only those that have changed or failed.
     repeats: dict[str, tuple[str, ...]] = {}
 
 
@@ -395,24 +393,23 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     releases: tuple[Release, ...]  # the newest last
     current: int = 0  # the number of the live release; 0 if none has succeeded
     deployment: Deployment | None = None
-    checkout: Checkout | None = None  # of the last deployment; hosts before 0.4.0 drop it
-    keep: int = RELEASES_KEPT  # hosts before 0.5.0 drop it
+    checkout: Checkout | None = None  # of the last deployment
+    keep: int = RELEASES_KEPT
     #: while a rollback or restore has replaced only some volumes, so that nothing may run: their previous data
     half_restored: Moment | None = None
-    #: the images of failed and canceled releases, each with the reason; the newest last.  Hosts before 0.6.0 drop them
+    #: the images of failed and canceled releases, each with the reason; the newest last.
     failed_images: tuple[tuple[str, str], ...] = ()
-    #: by image of the live and the newest release, the platforms that it is available for; hosts before 0.6.0 drop it
+    #: by image of the live and the newest release, the platforms that it is available for
     platforms: dict[str, tuple[str, ...]] = {}
-    window: Window | None = None  # hosts before 0.6.0 drop it, and the page
+    window: Window | None = None
     maintenance_page: MaintenancePage | None = None
     #: The containers that get their restart policy back when the deployment has ended.  They are dropped if it may have
-    #: started a service, and by hosts before 0.7.0.
+    #: started a service.
     retired: tuple[RetiredContainer, ...] = ()
     #: Whether its services with an HTTP route start first unless their files choose an order.  None if nobody has
-    #: decided, because a host before 0.9.0 has created or written the record; they stop first then.
+    #: decided, because the record dates from before 0.9.0; they stop first then.
     starts_first: bool | None = None
-    #: The setup jobs that have failed when this clone was made, and so may need what its seal shuts out.  Hosts before
-    #: 0.11.0 drop them.
+    #: The setup jobs that have failed when this clone was made, and so may need what its seal shuts out.
     sealed_out: tuple[str, ...] = ()
 
     @property

@@ -75,7 +75,7 @@ def trimmed(record: AppRecord) -> AppRecord:
 
 
 def fail(record: AppRecord, why: str, culprit: str = "", cause: Cause | None = None) -> AppRecord:
-    """Begin the return to the live release.  The ``cause`` is optional only for programs written before 0.6.0."""
+    """Begin the return to the live release."""
     assert record.deployment is not None
     *earlier, release = record.releases
     if not release.failure:

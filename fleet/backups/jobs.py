@@ -27,11 +27,11 @@ RUN_TAG = "argosy-run="
 DUMP_TAG = "argosy-dump="
 #: The prefix of the tag with the id of the cluster that made a backup.
 CLUSTER_TAG = "argosy-cluster="
-#: The variable of a backup's service with the name of snapshots that were taken for it.  Version 0.5.0 ignores it.
+#: The variable of a backup's service with the name of snapshots that were taken for it.
 MOMENT_VARIABLE = "ARGOSY_BACKUP_MOMENT"
 #: The prefix of the tag with that name, on each backup that was read from such a snapshot.
 MOMENT_TAG = "argosy-moment="
-#: The variable of a backup's service whose schedule is frequent, and its line.  Versions before 0.11.0 ignore it.
+#: The variable of a backup's service whose schedule is frequent, and its line.
 FREQUENT_VARIABLE = "ARGOSY_BACKUP_FREQUENT"
 FREQUENT_LINE = f"Environment={FREQUENT_VARIABLE}=1\n"
 #: The only file in the backup of a dump.
@@ -183,5 +183,5 @@ class BackupJob:
 
 
 def host_name(volume: str, series: str, is_dump: bool) -> str:
-    """restic's host name of a backup.  Version 0.3.0 restores and deletes only those that have the volume's name."""
+    """restic's host name of a backup.  Existing backups have these names, so they must not change."""
     return " ".join([volume, *([f"series={series}"] if series else []), *(["dump"] if is_dump else [])])

@@ -19,7 +19,7 @@ KEEP_DAILY = 30
 #: The default days in which all data is read back, and the default time limit of a dump in seconds.
 CHECK_DAYS = 30
 DUMP_S = 4 * 3600
-#: The variable of a backup's service that holds its policy.  Version 0.4.0 would refuse an option, but ignores this.
+#: The variable of a backup's service that holds its policy.
 VARIABLE = "ARGOSY_BACKUP_POLICY"
 #: The prefix of the tag with the policy under which a backup was made.
 POLICY_TAG = "argosy-policy="
@@ -80,12 +80,12 @@ class Policy(Struct, frozen=True):
 
     @property
     def is_plain(self) -> bool:
-        """Whether version 0.4.0 can express it."""
+        """Whether ``--keep`` alone can express it."""
         return self == Policy(self.keep) and self.keep != KEEP_ALL
 
     @property
     def plain_keep(self) -> int:
-        """The ``keep`` with which version 0.4.0 deletes no more than this policy does."""
+        """The value of ``--keep`` in stored services.  By itself, it deletes no more than this policy does."""
         return KEEP_ALL if self.daily or self.weekly or self.monthly else self.keep
 
     def owns(self, snapshot: Snapshot) -> bool:

@@ -22,7 +22,7 @@ from .policy import Policy
 RESTORES = b"/_argosy/app-restores/"
 #: Seconds within which an interrupted restore is resumed.  Later it could replace data that nobody wants to lose.
 RESUME_S = 900.0
-#: The value of ``--keep`` with which version 0.4.0 deletes nothing.
+#: The value of ``--keep`` in the stored service of a policy that keeps everything.
 _KEEP_ALL = 1_000_000
 _BACKUP = re.compile(rf"^ExecStart={PROGRAM} backup (\S+) --keep=(\d+) --max-pause=([\d.]+)$", re.MULTILINE)
 
@@ -58,9 +58,9 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     old_routes: bool = False
     window: Window | None = None  # that opens before the data is replaced
     migration: int = 0  # the failed release that may have damaged the data which is replaced
-    #: Whether some run of the service has let the backup replace data. Hosts before 0.8.0 drop it.
+    #: Whether some run of the service has let the backup replace data.
     has_switched: bool = False
-    #: Whether the service has switched, and has not ended since. Hosts before 0.9.0 drop it.
+    #: Whether the service has switched, and has not ended since.
     awaits_volumes: bool = False
     in_place: bool = False
     #: The release in the backup, whose images must not give way meanwhile.

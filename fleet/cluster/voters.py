@@ -40,8 +40,6 @@ class Member:
     location: Location = field(default_factory=Location)
     #: It has answered for ``STEADY_S``, stores entries, and is not about to reboot or retire.
     is_steady: bool = True
-    #: Its version fetches the authority's key even without a vote, so it can take over from an only voter.
-    can_stand_by: bool = True
 
 
 class Change(NamedTuple):
@@ -63,7 +61,7 @@ def next_change(
     count = len(voters)
     if count > size:
         return Change("demote", _most_dispensable(voters, leader, _attainable(voters, size), broken_links).id)
-    if not ready or (count == len(ready) == 1 and ready[0].can_stand_by):
+    if not ready or count == len(ready) == 1:
         return None
     if lost:
         staying = [member for member in voters if member not in lost]

@@ -137,7 +137,7 @@ def _add_exemption(context: Context, unit: Unit, other: Unit, origin: str) -> No
 
 
 def _add_systemd_dependency(unit: Unit, other: Unit, is_required: bool, restarts: bool) -> None:
-    """The nearest that machines before 0.4.0 can read."""
+    """The dependency as the translation of 0.3.0 writes it."""
     keys = ["Requires" if is_required else "Wants", "After"]
     if restarts and not is_required:  # Requires= already passes restarts on
         keys.append("PartOf")

@@ -144,9 +144,8 @@ def _reader_of(service: Service) -> str:
 def _private_entries(context: Context, path: str) -> Iterator[tuple[str, Access]]:
     """Yield the files and folders at or below a path that other users cannot read."""
     disk = context.source.disk
-    below = getattr(disk, "below", lambda _: ())  # A disk that was written for Argosy 0.7.0 lacks this method.
     try:
-        for entry in (path, *below(path)):
+        for entry in (path, *disk.below(path)):
             access = disk.access(entry)
             if not access.mode & stat.S_IROTH:
                 yield entry, access

@@ -82,7 +82,7 @@ class Source:
     variables: Mapping[str, str] = field(default_factory=dict)
     inactive_profiles: Sequence[str] = ()
     warnings: Sequence[str] = ()
-    #: whether all machines can read the keys that 0.4.0 has added
+    #: False selects the translation of 0.3.0, for an application that is still stored as that version deployed it
     is_upgraded: bool = True
     #: ``x-argosy`` by volume, and by service and target of a mount
     volume_extensions: Mapping[str, object] = field(default_factory=dict)

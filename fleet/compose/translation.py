@@ -8,7 +8,6 @@ from __future__ import annotations
 from ..apps.project import Project, check_name, name_from, slug
 from ..unitfile import limits, parser, secrets
 from ..unitfile.container import companions
-from ..version import STARTS_FIRST
 from . import (
     _store_keys,
     confinement,
@@ -178,7 +177,7 @@ def _add_units(context: Context) -> None:
 def _starts_first_as_template(context: Context, stem: str) -> bool:
     """Return whether a service needs a template to start first, as before 0.9.0, or keeps the one that it has."""
     deployed = context.source.deployed.texts if context.source.deployed is not None else {}
-    return not context.source.is_since(STARTS_FIRST) or f"{context.application}-{stem}@.service" in deployed
+    return not context.source.is_since("0.9.0") or f"{context.application}-{stem}@.service" in deployed
 
 
 def _verify(context: Context, name: str, unit_text: UnitText) -> None:

@@ -248,7 +248,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         is_unproven=state.is_unproven and bool(state.pid) and (state.is_at_work or not state.restarts),
         is_at_work=state.is_at_work,
         shows_life=state.shows_life,
-        awaits_statement=state.is_at_work and state.awaits_statement is not False,  # Hosts before 0.11.0 cannot tell.
+        awaits_statement=state.is_at_work and bool(state.awaits_statement),
         may_listen=state.open_ports != () or not is_healthy or state.restarts > 0,
     )
     return Run(

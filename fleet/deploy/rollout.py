@@ -282,7 +282,6 @@ class _Survey:
         ``reason`` is the status message of the rollout; by default, it describes the progress.
         """
         self.failed.difference_update(chosen)
-        # Failed targets keep their time of change, because a leader of version 0.3.0 would otherwise wait forever.
         failed = {name: self.record.changed.get(name, self.record.began) for name in sorted(self.failed)}
         changed = failed | self.changed | dict.fromkeys(chosen, round(self._now, 3))
         ailing = self._ailing

@@ -33,7 +33,7 @@ class Report(msgspec.Struct, frozen=True):
     sent: float  # Unix time, by its clock
     figures: MachineFigures
     units: bytes
-    memory: bytes = b""  # its encoded ``MemoryUse``; hosts before 0.8.0 send none
+    memory: bytes = b""  # its encoded ``MemoryUse``
 
 
 def encode_units(units: Mapping[str, UnitFigures]) -> bytes:

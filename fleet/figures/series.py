@@ -103,7 +103,7 @@ class Part(Struct):
 
     series: dict[str, Column] = {}
     disks: dict[str, dict[str, Column]] = {}
-    requests: dict[str, Column] = {}  # of an application; hosts before 0.9.0 send none
+    requests: dict[str, Column] = {}  # of an application
 
 
 def combine(rows: Sequence[Row], columns: Columns, samples: int) -> list[float | None]:

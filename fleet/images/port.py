@@ -37,7 +37,7 @@ class LocalImage(Struct, frozen=True):
     c_library: str = ""  # of PostgreSQL, whose text indexes depend on it: the distribution that provides it
     has_health_check: bool = False  # it declares one with HEALTHCHECK
     platforms: tuple[str, ...] = ()  # only of an image in a registry: those that it is available for, if it says so
-    account: Account | None = None  # only if a user was asked for; hosts before 0.11.0 state none
+    account: Account | None = None  # only if a user was asked for
 
 
 class Layers(Protocol):

@@ -1,6 +1,6 @@
 """Keeps servers out of a configuration of HAProxy that lacks their protection.
 
-Servers change at once, but rules only by a reload, which may fail; and a leader with Argosy 0.3.0 publishes no options.
+Servers change at once, but rules only by a reload, which may fail.
 So a configuration has an empty backend for each protection, by whose name a running worker shows what it enforces.
 """
 

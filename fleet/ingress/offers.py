@@ -1,7 +1,7 @@
 """What an endpoint record says about each of its routes: the port, and the terms on which it takes requests.
 
-Argosy 0.3.0 ignores the options of routes.  It takes ``http!allow`` for the name of a port that the instance lacks, and
-so sends it nothing.  All routes of such an instance are marked, because an open one may lead to a protected path.
+The terms follow the port after a mark, as in ``http!allow``.  If one route of an instance has options, all have the
+mark.
 """
 
 from __future__ import annotations

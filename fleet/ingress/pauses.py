@@ -34,7 +34,7 @@ class Pause(Record, frozen=True):
     has_resumed: bool = False
     #: The addresses from which the unit's requests come while it starts on its next machine.  Those are not held.
     exempt: tuple[str, ...] = ()
-    #: The run that stops, if the unit keeps its placement.  Hosts before 0.10.0 ignore the fields from here on.
+    #: The run that stops, if the unit keeps its placement.
     run: tuple[str, int] | None = None
     #: The ports on which that run has listened.
     ports: tuple[int, ...] = ()
@@ -46,7 +46,7 @@ class Pause(Record, frozen=True):
     is_spent: bool = False
     #: The unit that stops, if the awaited one has :func:`another name <under_other_name>`.
     former: str = ""
-    #: The seconds that the requests in flight have to end.  Hosts before 0.11.0 ignore the fields from here on.
+    #: The seconds that the requests in flight have to end.
     finish_s: float = IN_FLIGHT_S
     #: The seconds that are added to each route's hold: what ``finish=`` needs, less what this stop has already used.
     extra_s: float = 0.0

@@ -12,8 +12,7 @@ ENGINE_NETWORK = "argosy"
 BRIDGE = "argosy0"
 #: The most subnets that a machine takes.
 MACHINE_SUBNETS_MAX = 8
-#: The engine's network and the bridge for each of a machine's subnets, in their order.  Version 0.10.0 takes a bridge
-#: with such a name for an old tunnel, and deletes it.  Any other would count as a collision, and keep its network down.
+#: The engine's network and the bridge for each of a machine's subnets, in their order.  They outlive upgrades.
 ENGINE_NETWORKS = (ENGINE_NETWORK, *(f"{ENGINE_NETWORK}-{number}" for number in range(1, MACHINE_SUBNETS_MAX)))
 BRIDGES = (BRIDGE, *(f"argosy-wg-br{number}" for number in range(1, MACHINE_SUBNETS_MAX)))
 #: All bridges, as the elements of a set of nftables.
@@ -26,7 +25,7 @@ UDP_PORT = 7002
 NETWORK = b"/_argosy/network/"
 #: :class:`NetworkConfig`; it exists once the network is enabled.
 CONFIG = NETWORK + b"config"
-#: It exists while every host understands further subnets.  Whoever follows ``CONFIG`` as a prefix gets it, too.
+#: The leader writes it, and hosts use further subnets only then.  Whoever follows ``CONFIG`` as a prefix gets it, too.
 FURTHER_ALLOWED = NETWORK + b"config-further"
 #: :class:`PeerRecord` by machine, written by that machine.
 PEERS = NETWORK + b"peers/"

@@ -80,8 +80,8 @@ def extend(
 ) -> dict[str, SubnetRecord]:
     """Return at most ``limit`` records with other further subnets.  ``wanted`` has each machine's number of subnets.
 
-    They come from the end of the range, because a leader of version 0.10.0 takes them for free, and gives out its
-    beginning.  A machine loses one only if it has left the range, or if such a leader has given it away.
+    They come from the end of the range.  A machine loses one only if it has left the range, or if the stored records
+    also give it to another machine, as a leader of 0.10.0 may have left them.
     """
     subnets = subnets_of(config.container_range)
     spare = set(subnets).difference(record.subnet for record in given.values())

@@ -15,12 +15,10 @@ from msgspec.structs import replace
 
 from .._output import withheld
 from ..ingress.claims import family
-from ..records import MachineRecord
 from ..troubles._incidents import BLOCKED_WRITES, has_own_remedy
 from ..troubles.kinds import KINDS, OUTAGE_S, PROMPT_S
 from ..troubles.planned import OUTAGES
 from ..troubles.trouble import Incident, Kind, Subject, Trouble, Troubles, by_consequence
-from ..version import REPORTS_OUTAGES, lacking
 from .messages import INCIDENT, NOUNS, SITE_DOWN, TEXT_CHARS_MAX, one_line, whole_or_none
 from .records import Entry, Group, Notice, Open, Reported, Waiting
 
@@ -55,11 +53,6 @@ _SAME_MATTER: dict[str, Kind] = {
     Kind.DISK_LOW: Kind.DISK_FULL,
     Kind.BACKUP_OVERDUE: Kind.BACKUP_FAILED,
 }
-#: The kinds that version 0.6.0 reports.  Its leader would announce an open trouble of any other kind as resolved.
-_KINDS_OF_0_6 = frozenset(
-    "machine-lost disk-full storage volume-full release-failed restart-loop unit-failed volume-left backup-failed "
-    "certificate reboots-halted".split()
-)
 
 
 class Change(NamedTuple):
@@ -82,19 +75,6 @@ class _Seen(NamedTuple):
     owner: str = ""  # the application, or the unit that belongs to none
     incident: Incident | None = None
     is_urgent: bool = False  # it is news even if its incident has been reported
-
-
-def known_kinds(machines: Collection[MachineRecord]) -> frozenset[str]:
-    """Return the kinds of troubles that every voter can follow up."""
-    if lacking(REPORTS_OUTAGES, machines):
-        return _KINDS_OF_0_6
-    return frozenset(kind for kind, row in KINDS.items() if row.needs is None or not lacking(row.needs, machines))
-
-
-def during_upgrade(troubles: Troubles, known: Collection[str] = _KINDS_OF_0_6) -> Troubles:
-    """Hold back the troubles whose kinds are not ``known`` to a voter of an earlier version."""
-    held = [one if one.kind in known else replace(one, is_planned=True) for one in troubles.troubles]
-    return replace(troubles, troubles=held)
 
 
 class Damper:

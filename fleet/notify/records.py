@@ -84,9 +84,9 @@ class Open(Record, frozen=True, omit_defaults=True):
     machine: str = ""
     count: int = 1  # more: it stands for too many troubles to list
     is_flapping: bool = False
-    unit: str = ""  # of a failed backup; hosts before 0.6.0 drop it
+    unit: str = ""  # of a failed backup
     is_site: bool = False  # a route that is down
-    #: The id and the summary of the incident below which it was reported.  Leaders before 0.9.0 drop them.
+    #: The id and the summary of the incident below which it was reported.
     incident: str = ""
     incident_summary: str = ""
 
@@ -104,7 +104,7 @@ class Waiting(Record, frozen=True):
     """The troubles whose delays are running, so that the next leader does not start them again."""
 
     since: dict[str, float] = {}  # by the trouble's id
-    #: Since when planned work has kept each application or unit down.  Leaders before 0.8.0 drop it.
+    #: Since when planned work has kept each application or unit down.
     excused: dict[str, float] = {}
 
 

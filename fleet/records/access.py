@@ -30,7 +30,7 @@ class Access(Record, frozen=True):
     certificate: str = ""  # the suffix of the name in its certificate, which differs for each grant
     token: str = ""  # SHA-256 of the secret in its token, in hexadecimal
     applications: tuple[str, ...] = ()  # of an operator
-    #: The applications of which an operator has only the previews.  Hosts before 0.9.0 grant nothing for them.
+    #: The applications of which an operator has only the previews.
     previews: tuple[str, ...] = ()
 
 

@@ -32,7 +32,7 @@ class DistributionState(Record, frozen=True):
     oldest_missing: str = ""  # the package of that update
     changed_at: float = 0.0  # when a package was last installed, reinstalled, removed or put on hold
     undone: tuple[str, ...] = ()  # the updates that rounds have installed, and that somebody has downgraded since
-    boot_id: str = ""  # hosts before 0.10.0 do not tell it
+    boot_id: str = ""
 
     @property
     def fingerprint(self) -> str:
@@ -76,7 +76,7 @@ class MachineRecord(Record, frozen=True):
     problems: tuple[str, ...] = ()  # what an operator has to repair, one sentence each
     cannot_write: bool = False  # its disk is full or fails: it gets no new units, and as a voter stores no entries
     manages_network: bool = False  # its host may change its network, and so take part in the private one
-    reads_compact: bool = False  # its version reads the compact format of snapshots
+    reads_compact: bool = False  # always set: a leader of 0.11.0 allows the compact format only then
     shuts_down: bool = False  # from the beginning of an orderly shutdown until its host is back
     cannot_mount: str | None = None  # why it cannot mount replicated volumes; None: its version does not know them
     distribution: DistributionState | None = None  # None: its host cannot reboot it
@@ -99,7 +99,7 @@ class AliveRecord(Record, frozen=True):
     name: str = ""
     boot_id: str = ""
     restarting: bool = False  # its host process ends on purpose, and the lease lasts until the next one has started
-    writes_endpoints: bool = False  # hosts before 0.3.0 neither write nor delete endpoint records
+    writes_endpoints: bool = False  # always set: a host of 0.11.0 would otherwise search for stale records
     guard: str = ""  # the hash of the token in the reports of its container guard
 
 
@@ -168,7 +168,7 @@ class Turn(Record, frozen=True, omit_defaults=True):
     packages: tuple[str, ...] = ()  # what it installs, as alerts name it
     suspects: tuple[str, ...] = ()  # the ids of the updated machines that its failure is blamed on
     allowed: tuple[str, ...] | None = None  # the packages that the leader lets it install; None for a canary
-    untested: tuple[str, ...] = ()  # the other packages that it has found; only 0.8.0 ends its turn for them
+    untested: tuple[str, ...] = ()  # the other packages that it has found; only turns that 0.8.0 has stored have any
     outage: str | None = None  # what a reboot would stop, as the leader has found; None if that is not known
     is_restarted: bool = False  # it has reloaded the ingress or restarted Argosy
     has_stopped_units: bool = False  # its drain has stopped units that no other machine has taken

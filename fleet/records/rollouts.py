@@ -54,9 +54,7 @@ class RolloutFailure(Record, frozen=True, omit_defaults=True):
     cause: Cause
     reason: str
     target: str = ""  # the unit or machine that ``reason`` speaks of
-    is_start_cut: bool = (
-        False  # that was still starting, and may have half changed its data; leaders before 0.10.0 drop it
-    )
+    is_start_cut: bool = False  # that was still starting, and may have half changed its data
 
     def __str__(self) -> str:
         return f"{self.target}: {self.reason}" if self.target else self.reason
@@ -98,7 +96,7 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     is_undo: bool = False  # ``new`` is the version that a failed release returns to
     #: if ``targets`` lacks some: how many there are, and how many of them have the version that they are to get
     counts: tuple[int, int] | None = None
-    failure: RolloutFailure | None = None  # leaders before 0.6.0 state none
+    failure: RolloutFailure | None = None  # records from before 0.6.0 have none
     #: A healthy target keeps its previous run until the new one has passed its monitoring.
     keeps_previous: bool = False
 
@@ -109,7 +107,7 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def failure_in(record: RolloutRecord) -> RolloutFailure:
-    """Why a rollout has failed or is returning; of a leader before 0.6.0, as far as its message tells."""
+    """Why a rollout has failed or is returning; in a record from before 0.6.0, as far as its message tells."""
     if record.failure is not None:
         return record.failure
     text = (record.cause or record.reason).removeprefix("rolled back, because ")

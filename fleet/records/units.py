@@ -44,7 +44,7 @@ class Served(Record, frozen=True, omit_defaults=True):
     routes: tuple[str, ...] = ()
     #: Its open ports, if a route of another service needs it.
     ports: tuple[int, ...] = ()
-    #: The successor is waited for, but may lack even the ports that it declares. Hosts before 0.11.0 drop it.
+    #: The successor is waited for, but may lack even the ports that it declares.
     is_optional: bool = False
 
 
@@ -54,7 +54,7 @@ class PreviousRun(Record, frozen=True, omit_defaults=True):
     content: str
     hash: str
     run: int
-    #: It blocks the wanted run, so it stops before that works. Hosts before 0.10.0 drop this.
+    #: It blocks the wanted run, so it stops before that works.
     must_stop: bool = False
 
 
@@ -100,16 +100,16 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
     replicas: int | None = None  # instances of a template that ``unit scale`` asked for
     set: str | None = None  # the set of files that ``unit apply`` took it from
     next: NextVersion | None = None
-    origin: Origin | None = None  # hosts before 0.3.0 drop it when they write the record
-    host_name: str = ""  # of its containers, unless it has only had the generated one; hosts before 0.8.0 drop it
-    #: The side of the wanted run; see ``_sides.py``. Hosts before 0.9.0 drop it, and the next two fields.
+    origin: Origin | None = None
+    host_name: str = ""  # of its containers, unless it has only had the generated one
+    #: The side of the wanted run; see ``_sides.py``.
     side: int = 0
     #: While the wanted run is on trial: the seconds for which it must stay ready.
     trial: float | None = None
     previous: PreviousRun | None = None
-    #: Of a template that an operator has scaled: how many instances no operator has added. Hosts before 0.9.0 drop it.
+    #: Of a template that an operator has scaled: how many instances no operator has added.
     granted_replicas: int | None = None
-    #: A release has started its successor under another name, so it does not restart. Hosts before 0.10.0 drop it.
+    #: A release has started its successor under another name, so it does not restart.
     is_superseded: bool = False
 
     def __post_init__(self) -> None:
@@ -134,7 +134,7 @@ class UnitRecord(Record, frozen=True, omit_defaults=True):
         return replace(self, content=self.next.content, hash=self.next.hash)
 
 
-#: Precedes the stored file of a placement with mounts.  Hosts of 0.3.0 refuse it; they would use empty local volumes.
+#: Precedes the stored file of a placement with mounts.  Stored placements have it, and 0.11.0 writes it.
 MOUNTS_MARK = "[X-Argosy]\nReplicatedVolumesNeedAnUpgrade=yes\n"
 
 
@@ -161,7 +161,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     trial: float | None = None
     previous: PreviousRun | None = None
     relief: Relief | None = None
-    #: What this run's predecessor has served, until it is ready. Hosts before 0.10.0 drop it, and the next field.
+    #: What this run's predecessor has served, until it is ready.
     served: Served | None = None
     is_superseded: bool = False  # as in the unit's record
 
@@ -226,12 +226,12 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     health_detail: str | None = None
     starting: bool | None = None  # it is not healthy, and not expected to be yet
     announce: dict[str, str] = {}  # keys of the store and their values, while the unit is up
-    endpoint: EndpointRecord | None = None  # also stored under its own key; hosts before 0.3.0 write neither
+    endpoint: EndpointRecord | None = None  # also stored under its own key
     writes: tuple[str, ...] = ()  # the storage of this run, until it has ended
     is_young: bool = False  # of an application's service: its machine has not yet seen it stay up
     is_halted: bool = False  # it has ended because its machine shuts down
     began: float = 0.0  # of a job that remains after its exit, and so is not in ``runs``: when it was started
-    cause: Cause | None = None  # of ``problem``, or of a start that waits for its image; hosts before 0.6.0 state none
+    cause: Cause | None = None  # of ``problem``, or of a start that waits for its image
     has_unnamed_volumes: bool = False  # its image has volumes that its file lacks, whose data only this machine keeps
     is_overdue: bool = False  # its start takes longer than expected, and is allowed to go on
     stop_timeout: float = 0.0  # while it stops: the seconds from its stop signal until it is killed; 0 if not known
@@ -242,13 +242,13 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     trial: Trial | None = None  # None unless its placement puts this run on trial
     beside: StateRecord | None = None  # the run on the other side, until it has ended
     starts_at: str = ""  # the address of its container on the private network, while it runs without an endpoint
-    #: The TCP ports of a site's container, if they are known. Hosts before 0.10.0 state no field from here on.
+    #: The TCP ports of a site's container, if they are known.
     open_ports: tuple[int, ...] | None = None
     closed_ports: tuple[int, ...] = ()  # those of its HTTP routes, if it gets visitors although none is open
     ready_at: float = 0.0  # when it became ready, if that was after ``since``
     is_unproven: bool = False  # its start may change data, and it has never been ready
     is_at_work: bool = False  # such a start has worked on data within its deadline; see ``fleet/container/_work.py``
-    #: It does something, although perhaps nothing useful. Hosts before 0.11.0 call that work, and state neither field.
+    #: It does something, although perhaps nothing useful.
     shows_life: bool = False
     #: It may be waiting for a lock. Only a start at work states this.
     awaits_statement: bool | None = None
@@ -327,11 +327,11 @@ class Move(Record, frozen=True, array_like=True, omit_defaults=True):
     source: str  # ids of machines
     target: str  # empty if it was placed later
     why: str
-    cause: str = ""  # the scheduler's code, such as "drain"; leaders before 0.6.0 state none
-    run: tuple[str, int] | None = None  # the start that it had been allowed; leaders before 0.9.0 drop the rest
+    cause: str = ""  # the scheduler's code, such as "drain"; empty in records from before 0.6.0
+    run: tuple[str, int] | None = None  # the start that it had been allowed
     sequel: Sequel = Sequel.NONE
     home: str = ""
-    served: Served | None = None  # leaders before 0.10.0 drop it
+    served: Served | None = None
 
     @property
     def is_loss(self) -> bool:
@@ -388,7 +388,7 @@ class TimerRecord(Record, frozen=True):
     since: float
     last: float = 0.0  # the elapse that was acted on last, or passed over
     fired: float = 0.0  # when that was, or when the last retry began
-    retries: int = 0  # of a backup that has failed since that elapse; hosts before 0.11.0 drop it
+    retries: int = 0  # of a backup that has failed since that elapse
 
 
 class PlannedMove(NamedTuple):

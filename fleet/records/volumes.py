@@ -163,7 +163,7 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     is_automatic: bool = False
     #: Whether data that stays on the source becomes an old copy, because the volumes are movable.
     sets_aside: bool = False
-    #: The move that it undoes, for the reason in its first note. Hosts before 0.10.0 drop it, and the next field.
+    #: The move that it undoes, for the reason in its first note.
     reverses: str = ""
     #: The units of a move or a conversion that were not healthy before, so that it does not wait for them.
     ailing: tuple[str, ...] = ()

@@ -18,7 +18,7 @@ _ALL_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104
 def probe_address(record: MachineRecord) -> Address | None:
     """Return the address at which other machines reach a machine's HTTP listener, or None if there is none."""
     try:
-        # Before 0.7.0, a record has only the ports that are open on all addresses, beginning with that for HTTP.
+        # A record stored before 0.7.0 has only the ports that are open on all addresses, beginning with that for HTTP.
         listener = Address.parse(record.ingress_http or f":{record.ingress_ports[0]}")
     except IndexError, ValueError:
         return None

@@ -29,7 +29,7 @@ SERIES_S = 24 * 3600.0
 BACKUP_S = 2 * 24 * 3600.0
 
 _TIME = "%Y%m%dT%H%M%SZ"
-#: Follows the number of a release that only changes images.  Version 0.4.0 takes it for a part of the label.
+#: Follows the number of a release that only changes images.
 _YIELDS = "i"
 #: Follows the id of a restore from a snapshot, which ends a series.
 _RETURNS = "u"
@@ -101,7 +101,7 @@ def restore_name(operation: str, source: str, time: float) -> str:
 
 
 def repair_name(time: float) -> str:
-    """The name of the snapshot before a repair.  It is kept like those before restores, also by version 0.4.0."""
+    """The name of the snapshot before a repair.  It is kept like those before restores."""
     return name_for(RESTORE, "repair", time)
 
 

@@ -42,7 +42,7 @@ def of_distributions(machines: Sequence[MachineRecord]) -> Iterator[Problem]:
         fix = argosy("machine", "reboot", *due[:FIXED_MAX])
         yield _problem("reboot-required", "machines need a reboot", reason, "Reboot them, one at a time", fix)
     if problems := {name: state.problem for name, state in states.items() if state.problem}:
-        yield as_problem(unpatched.failing("", problems))  # An older leader does not list it among its troubles.
+        yield as_problem(unpatched.failing("", problems))
     if len(timed := [name for name, state in states.items() if state.has_timer]) > 1:
         reason = f"{some(timed)}: the unattended-upgrades timer may restart Docker or Ceph on several machines at once"
         yield _problem(

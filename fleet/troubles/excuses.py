@@ -16,8 +16,6 @@ from .trouble import Trouble
 MOVE_S = 600.0
 #: Seconds for which a release, a job, a reboot or an operation on a volume may keep an application down.
 WORK_S = 900.0
-#: Seconds within which an outage is notified, however many excuses follow each other. This includes the alarm's delays.
-NOTIFIED_S = WORK_S + 180.0
 #: Seconds for which the storage may lack a drained machine's copies, and for which it may then repair them.
 DEGRADED_S = 3600.0
 #: Seconds for which writes may wait while the storage regroups, because a member leaves or returns as planned.

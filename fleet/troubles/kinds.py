@@ -9,7 +9,6 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import NamedTuple
 
-from ..version import REPORTS_RISKS, Feature
 from .trouble import Kind
 
 #: Seconds before an alarm about something that has already failed.
@@ -54,8 +53,6 @@ class Row(NamedTuple):
     delay_s: float = PROMPT_S
     #: Why it sends no notification.  Every kind without such a reason sends one.
     exemption: str = ""
-    #: Its notifications wait for this feature, because an older leader would announce them as resolved.
-    needs: Feature | None = None
 
 
 KINDS = {
@@ -80,7 +77,6 @@ KINDS = {
         ("lack of memory on", "machines short of memory"),
         "90% of a machine's memory is in use, not counting the cache.",
         delay_s=LASTING_S,
-        needs=REPORTS_RISKS,
     ),
     Kind.STORE_FULL: Row(
         Check.DISKS,
@@ -151,7 +147,6 @@ KINDS = {
         ("missing secret of", "units with missing secrets"),
         "A running unit could not start again, because "
         "[its secret was deleted](../guides/secrets.md#deleting-a-secret).",
-        needs=REPORTS_RISKS,
     ),
     Kind.VOLUME_LEFT: Row(
         Check.UNITS,
@@ -190,14 +185,12 @@ KINDS = {
         Check.VERSIONS,
         ("halted system release in", "halted system releases"),
         "The [rollout of a system release](../advanced/updates.md#rollouts) has halted.",
-        needs=REPORTS_RISKS,
     ),
     Kind.UPDATES_FAILING: Row(
         Check.VERSIONS,
         ("failing search for updates in", "failing searches for updates"),
         "A machine cannot check for security updates.",
         delay_s=_RETRIED_S,
-        needs=REPORTS_RISKS,
     ),
     Kind.UPDATES_OVERDUE: Row(
         Check.VERSIONS,
@@ -208,7 +201,6 @@ KINDS = {
         "system release's drain. A system image's packages are 60 days old. An automatic reboot has waited for work "
         "until its window ended, or for six hours.",
         delay_s=_RETRIED_S,
-        needs=REPORTS_RISKS,
     ),
     Kind.HEARTBEAT: Row(
         Check.NOTIFICATIONS,

@@ -59,10 +59,7 @@ _REPAIRS: dict[str, tuple[str, str]] = {
         "systemctl restart docker",
     ),
     ProblemCode.WATCH_REFUSED: (
-        (
-            "Upgrade the voters if they are older than 0.6.0, and start those that are down. Then restart this host "
-            "process, so that it chooses a voter again"
-        ),
+        ("Start the voters that are down. Then restart this host process, so that it chooses a voter again"),
         RESTART_HOST,
     ),
     ProblemCode.STORE_DAMAGED: (

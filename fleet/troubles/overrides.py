@@ -143,11 +143,6 @@ def status_in(output: bytes) -> int | None:
     return int(match[1]) if match else None
 
 
-def was_redirected(output: bytes) -> bool:
-    """Return whether wget has followed a redirect.  That may lead to the ingress, which waits for the check."""
-    return re.search(rb"HTTP/1\.\d 3", output) is not None
-
-
 def health_check(test: Test, keeps_timings: bool = False) -> list[str]:
     """Return the lines of a service for a check."""
     lines = [_ONLY_CONNECTS] if only_connects(test) else []

@@ -90,11 +90,6 @@ def late(cluster: str, missing: Iterable[str], progress: str) -> Trouble:
     )
 
 
-def stalled_round(cluster: str, reason: str) -> Trouble:
-    """A round has not advanced in time."""
-    return late(cluster, (), reason)
-
-
 def skipped_machine(machine: str, failure: str) -> Trouble:
     """A round has left a machine out, because one of its services might not start again."""
     return _trouble(

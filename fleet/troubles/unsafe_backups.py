@@ -33,7 +33,7 @@ def judge(unit: str, content: str, states: Iterable[StateRecord]) -> Problem | N
             summary=f"the backups of volume {volumes[0]} are unsafe",
             reason="they were set up for an earlier version, which reads files while they change, checks nothing, "
             "and also deletes the backups that other clusters have made of this volume",
-            remedy="Set them up again once all machines have version 0.4.0; their schedule is kept",
+            remedy="Set them up again; their schedule is kept",
             fix=argosy("volume", "backup", volumes[0], shown, *(["--keep", *keep] if keep else [])),
         )
     which = f"volume {volumes[0]}" if len(volumes) == 1 else f"one of the volumes {', '.join(volumes)}"

@@ -29,7 +29,7 @@ class Dialect(Enum):
 _START = f"\n\n[X-Argosy-Dialect]\nVersion={Dialect.CURRENT.value}\nDigest="
 _MARKER = re.compile(re.escape(_START) + r"[0-9a-f]{64}\n")
 _MARKER_CHARS = len(_START) + 65
-#: Precedes the marker of a unit that may outlast the lease (``fleet/volumes/partitions.py``); 0.4.0 ignores it.
+#: Precedes the marker of a unit that may outlast the lease (``fleet/volumes/partitions.py``).
 _STAMP = "\n\n# Argosy: it keeps running without the lease where its storage allows that.\n"
 
 

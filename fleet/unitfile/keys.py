@@ -425,9 +425,6 @@ def _timeout_both(draft: Draft[UnitSpec], value: str) -> None:
     draft.spec.timeout_stop_sec = draft.spec.timeout_start_sec
 
 
-_volume_storage = _list("volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))])
-
-
 def _pid_file(value: str) -> str:
     return value if value.startswith("/") or not value else f"/run/{value}"
 

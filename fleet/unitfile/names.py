@@ -82,7 +82,7 @@ def parse_name(text: str) -> UnitName:
 
 
 def parse_name_or_path(text: str) -> UnitName:
-    """As :func:`parse_name`, or the path of a unit file, which clients before 0.3.0 send as it was typed."""
+    """As :func:`parse_name`, or the path of a unit file, as it was typed."""
     return parse(text) if text.endswith(FILE_SUFFIXES) and not has_slash_in_instance(text) else parse_name(text)
 
 

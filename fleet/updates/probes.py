@@ -32,10 +32,6 @@ class MachineProbe(StrEnum):
 
 #: A daemon that crashes soon after each start would pass a single probe.
 _OF_DAEMONS = (MachineProbe.INGRESS, MachineProbe.STORAGE)
-#: These hang on all machines while the storage pauses.
-_OF_VOLUMES = (MachineProbe.BLOCK_VOLUME, MachineProbe.SHARED_VOLUME)
-#: How often such a hang can postpone the verdict, each time by ``PROBE_S``.
-_POSTPONEMENTS_MAX = 5
 
 
 def longest_s(limit_s: float, steady_s: float) -> float:
@@ -75,7 +71,6 @@ class Examination:
         self._steady_s = steady_s
         self._placed_by_s = 0.0
         self._passing_since: dict[str, float] = {}
-        self._postponements_left = _POSTPONEMENTS_MAX
 
     @property
     def pending(self) -> list[str]:
@@ -113,18 +108,6 @@ class Examination:
         """Drop probes that fail without the update too."""
         self.due = [probe for probe in self.due if probe not in excuses]
         self.failures = {probe: why for probe, why in self.failures.items() if probe not in excuses}
-
-    def postpone(self, unfinished: Collection[str], hangs_elsewhere: bool) -> bool:
-        """Grant more time if a hang of the whole storage may explain the failures, and return whether it does.
-
-        Only programs for 0.8.0 call this. A host repeats the probes until the deadline of its turn.
-        """
-        is_hang = all(probe in _OF_VOLUMES and probe in unfinished for probe in self.failures)
-        if not is_hang or not self._postponements_left:
-            return False
-        self._postponements_left = self._postponements_left - 1 if hangs_elsewhere else 0
-        self._limit_s = self.spent_s + PROBE_S
-        return True
 
     def conclude(self, excuses: Collection[str] = ()) -> None:
         """Fail the update if a probe has failed that is not among ``excuses``."""

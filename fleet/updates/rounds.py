@@ -57,7 +57,6 @@ class RebootRound(Record, frozen=True):
     urgent_until: int = 0  # the last round that ignores the windows
     is_forced: bool = False  # its machines get no second test
     interrupted: RebootRound | None = None  # the round of updates that continues after this one of reboots
-    judged_at: float = 0.0  # only leaders before 0.10.0 use it, and they drop the following fields
     soak: Soak = Soak()
     #: When the last soak was due to end that had to start again, in this round or an earlier one.
     delayed_until: float = 0.0
@@ -370,7 +369,7 @@ def _after_turn(current: RebootRound, turn: Turn, cluster: Cluster) -> RebootRou
         return _after_canary(following, machine, turn, cluster) if turn.before is not None else following
     if machine not in current.early:
         return following
-    own = () if turn.untested else current.early[machine]  # A host of 0.8.0 installs all of its updates, or none.
+    own = () if turn.untested else current.early[machine]  # Such a turn has installed nothing.
     following = replace(_offering(following, machine, own, cluster), left=current.left, again=(*current.again, machine))
     return _begin_soak(following, machine, cluster) if set(own) & set(turn.packages) else following
 

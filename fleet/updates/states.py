@@ -33,7 +33,6 @@ class Step(StrEnum):
     # only in a turn; see ``turns.py``
     REPORT = "report"
     SEARCH = "search"
-    REFER = "refer"  # no turn takes this step, but programs for 0.8.0 may name it
     INSTALL = "install"
     RESTART = "restart"  # what runs replaced files, and needs no reboot
     UNDRAIN = "undrain"

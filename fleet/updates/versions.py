@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Iterable, Mapping
 
-from ..records import DistributionState, MachineRecord, Turn
+from ..records import MachineRecord
 
 #: The most pending packages that a machine's record names, and the most that a turn names of those that it installs.
 PACKAGES_MAX = 100
@@ -38,11 +38,6 @@ def select(
 def named(packages: Iterable[str]) -> dict[str, str]:
     """Return the entries of a list from :func:`listed` by the names of their packages, without its digest."""
     return {entry.partition(" ")[0]: entry for entry in packages if entry.count(" ") <= 1}
-
-
-def untested(system: DistributionState, turn: Turn) -> tuple[str, ...]:
-    """Return the pending packages that a turn does not allow."""
-    return () if turn.allowed is None else tuple(sorted(set(system.packages).difference(turn.allowed)))
 
 
 def platform_of(machine: MachineRecord) -> str:

@@ -19,14 +19,12 @@ from typing import Any
 import msgspec
 
 from ..shim.log import LOG_FILES_KEPT, open_log
-from ._log_lines import LINE_BYTES_MAX, whole_lines
+from ._log_lines import whole_lines
 from .engine import QUERY_S_MAX, Engine, Missing, Refused, close_stream, interrupt_stream
 from .engine_pace import Pace
 
 #: Times of the last lines that are remembered, to find the position again.
 COUNTED_MAX = 1000
-#: The longest line of a container with a terminal that stays whole, which is the same as without one.
-TERMINAL_LINE_BYTES_MAX = LINE_BYTES_MAX
 _SECOND = 1_000_000
 #: Microseconds by which a request starts earlier, because the engine gets the time as a float.
 _SINCE_EARLIER = 1000

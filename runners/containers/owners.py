@@ -7,8 +7,6 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 
-from fleet.container._accounts import ids_of as ids_of  # noqa: PLC0414 - it was released here
-
 from . import paths
 
 

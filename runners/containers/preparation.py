@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from fleet.container._accounts import ids_of
 from fleet.container._engine_settings import log_config
 from fleet.container.arguments import ContainerRun, MountedFolder
 from fleet.files.layout import MERGED
@@ -139,7 +140,7 @@ class Preparer:
                 folders.fill(folder.path, source, folder.owner, check)
         if folder.is_chowned:
             user, _ = self._engine.user_and_mounts(container)
-            folders.chown_tree(folder.path, *owners.ids_of(user, lambda path: self._text(container, path)), check)
+            folders.chown_tree(folder.path, *ids_of(user, lambda path: self._text(container, path)), check)
 
     def set_owners(self, container: str, check: Callable[[], None]) -> None:
         """Set the owners of the volumes of a container that has not started.  ``check`` raises to end this early."""
@@ -150,7 +151,7 @@ class Preparer:
         if not self._wanted.chowned:
             return
         user, sources = self._engine.user_and_mounts(container)
-        uid, gid = owners.ids_of(user, lambda path: self._text(container, path))
+        uid, gid = ids_of(user, lambda path: self._text(container, path))
         for target in self._wanted.chowned:
             source = sources.get(posixpath.normpath(f"/{target.lstrip('/')}"))
             if not source:  # the driver of a volume may have no path before it mounts it

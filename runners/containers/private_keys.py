@@ -13,11 +13,11 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from fleet.container._accounts import ids_of
 from fleet.container.arguments import ContainerRun
 from fleet.unitfile.container.private_keys import Access, PrivateKey, Reader, keeps_capability
 
 from ..units.credentials import write_file
-from . import owners
 
 
 def protect(run: ContainerRun, user: str, mounted: Mapping[str, str], read: Callable[[str], str]) -> Iterator[str]:
@@ -56,12 +56,12 @@ def _reader_of(key: PrivateKey, run: ContainerRun, user: str, read: Callable[[st
     """Return the process that reads a key, or None if the container starts as root and may change to any user."""
     options = run.create["HostConfig"]
     groups = [int(group) for group in options.get("GroupAdd", ()) if group.isdecimal()]
-    uid, gid = owners.ids_of(user, read)
+    uid, gid = ids_of(user, read)
     if uid:
         return Reader(uid, gid, groups)
     if key.reader:
         with suppress(OSError):  # The image has no such user.
-            uid, gid = owners.ids_of(key.reader, read)
+            uid, gid = ids_of(key.reader, read)
             overrides = keeps_capability("DAC_OVERRIDE", options.get("CapAdd", ()), options.get("CapDrop", ()))
             return Reader(uid, gid, reads_all=uid == 0 and overrides)
     return None

@@ -31,7 +31,7 @@ from .secrets import ContainerSecrets
 CLUSTER = "argosy.cluster"
 MACHINE = "argosy.machine"
 UNIT = "argosy.unit"
-#: The side of its unit; see ``fleet/records/_sides.py``.  Hosts before 0.9.0 set none.
+#: The side of its unit; see ``fleet/records/_sides.py``.  Containers from before 0.9.0 have none.
 SIDE = "argosy.side"
 GENERATION = "argosy.generation"
 FENCED = "argosy.fenced"

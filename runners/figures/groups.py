@@ -31,10 +31,6 @@ class Group(NamedTuple):
         """The memory in use without the cache that the kernel frees first, as ``docker stats`` shows it."""
         return self.memory_and_cache_bytes()[0]
 
-    def active_cache_bytes(self) -> int:
-        """Return the cache that :meth:`memory_bytes` includes. Shared memory and tmpfs do not count as cache."""
-        return self.memory_and_cache_bytes()[1]
-
     def memory_and_cache_bytes(self) -> tuple[int | None, int]:
         """Return both figures from one reading."""
         if self.memory_v1:

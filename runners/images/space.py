@@ -8,8 +8,6 @@ from typing import NamedTuple
 
 from fleet import _disk_limits
 
-#: Images leave a tenth of the file system free, within these limits.
-RESERVE_BYTES_MIN = _disk_limits.IMAGE_RESERVE_BYTES_MIN
 RESERVE_BYTES_MAX = _disk_limits.IMAGE_RESERVE_BYTES_MAX
 #: Unused images are removed to keep a fifth of the inodes free, within these limits, but never more than half of all.
 FREE_INODES_MIN = 100_000

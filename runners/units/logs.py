@@ -95,7 +95,7 @@ def newest(backwards: Iterable[LogLine], count: int) -> tuple[list[LogLine], tup
 
 def only_the_last(count: int) -> str:
     """The notice for more lines than fit into one answer."""
-    return f"only the last {count} lines fit into one answer; since version 0.3.0, --all prints every line"
+    return f"only the last {count} lines fit into one answer; --all prints every line"
 
 
 def following(

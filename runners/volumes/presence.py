@@ -86,7 +86,7 @@ class SeenVolumes:
             self._store()
 
     def note_emptied(self, volume: str) -> None:
-        """Keep units and backups from an emptied volume. Unlike the mark in the store, 0.10.0 heeds this too."""
+        """Keep units and backups from an emptied volume."""
         for name, known in self._seen.copy().items():
             if contains(volume, name) and known.path:
                 self._change(name, known, replace(known, is_gone=True))

@@ -45,7 +45,6 @@ def test_a_login_or_a_rate_limit_does_not_take_a_site_out_of_service(port, progr
     (tmp_path / "grep").symlink_to(shutil.which("busybox"))
     (tmp_path / program).symlink_to(shutil.which("busybox" if program == "wget" else program))
     assert [status for status in (200, 302, 400, 401, 429, 500) if check(status).returncode] == [400, 500]
-    assert overrides.was_redirected(check(302).stdout) == (program == "wget")
     (tmp_path / program).unlink()
     assert check(200).returncode == 127
 

@@ -147,7 +147,6 @@ def everything() -> Iterator[Any]:
     yield unpatched.failing("c", {"m1": "apt"})
     yield unpatched.skipped("ssh", {"m1": "it is on hold"})
     yield unpatched.not_restarted("m1", ["kernel"], "no window")
-    yield unpatched.stalled_round("c", "m1: is down")
     system_release = ReleaseRollout(2, "2.0", {}, "running", "", NOW)
     yield unpatched.halted_rollout("c", "stable", system_release, "m1 has failed")
     yield unpatched.blocked_rollout("c", "stable", system_release, {"m1": "db.service runs here"})

@@ -9,7 +9,9 @@ from functools import cache
 from types import SimpleNamespace
 from typing import Any
 
-from actors.agent.messages import AgentFollow, AgentPropose, AgentRange, AgentReads
+from msgspec.structs import asdict
+
+from actors.agent.messages import AgentPropose, AgentRange, AgentReads, AgentStream, WantedWatch
 from actors.agent.server import AgentServer
 from actors.operator.command import Command
 from actors.operator.control import Control
@@ -193,7 +195,7 @@ def agent_messages() -> list[bytes]:
         AgentRange(PLACES + b"a1/", PLACES + b"a10", 0),
         AgentRange(SECRETS + b"one", None, 0),
         AgentReads([(b"/_argosy/endpoints/web/", b"/_argosy/endpoints/web0")]),
-        AgentFollow(1, ORDERS + b"a1", None, 1, 100),
+        asdict(AgentStream(0, 1, 0, [WantedWatch(1, ORDERS + b"a1", None, 1)])),
         KeepAlive([1]),
         TimeToLive(1),
     ]

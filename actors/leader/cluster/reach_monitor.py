@@ -33,7 +33,6 @@ from fleet.reach.records import INTACT, REACH, Reach
 from fleet.reach.tunnels import Tunnels, worse_ends
 from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
 from fleet.steering.records import DNS_SETTINGS, ELECTION, STEERING
-from fleet.version import KNOWS_SITES, is_older, version_of
 from kernel._defects import report_if_defect
 from kernel.actor import Ref, handles
 from kernel.system import System
@@ -95,7 +94,6 @@ class ReachMonitor(LeaderActor):
         self._links_probed_at = -math.inf
         self._is_stepping_down = False
         self._polled_term = 0
-        self._is_upgraded: bool | None = None
         self._adopt({})
 
     def _adopt(self, stored: Mapping[str, Reach]) -> None:
@@ -122,14 +120,11 @@ class ReachMonitor(LeaderActor):
                     yield min(member, machine), max(member, machine)
 
     def on_mirror_ready(self) -> None:
-        """Check the versions of the machines again."""
-        self._is_upgraded = None
+        """Begin a round."""
         self.wake()
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """Leave it to the next poll to begin a round."""
-        if key.startswith(MACHINES):
-            self._is_upgraded = None
 
     def metrics(self) -> Iterator[Sample]:
         """Yield the number of broken links between voters, on the leader."""
@@ -148,8 +143,6 @@ class ReachMonitor(LeaderActor):
             self.start_task(self._repeat(self._poll_tunnels, _POLL_S))
             self.start_task(self._repeat(self._poll_ingresses, _POLL_S))
         found = self._findings()
-        if found and not self._may_store():
-            found = {}
         steps = [commands.delete(key_of(REACH, machine)) for machine in stored if machine not in found]
         for machine, reach in found.items():
             if reach != stored.get(machine):
@@ -174,13 +167,6 @@ class ReachMonitor(LeaderActor):
             )
             for machine in sorted({*self._partly_heard, *broken, *better, *links})
         }
-
-    def _may_store(self) -> bool:
-        """Return whether every machine knows the records. An older leader would never delete them."""
-        if self._is_upgraded is None:
-            versions = {version_of(item.value) for item in self.items(MACHINES).values()}
-            self._is_upgraded = not any(is_older(version, KNOWS_SITES) for version in versions)
-        return self._is_upgraded
 
     # -- polling ---------------------------------------------------------------------------------
 

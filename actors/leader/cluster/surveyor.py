@@ -19,7 +19,6 @@ from fleet.cluster.geography import GEOGRAPHY, NOW, SITES_MAX, Geography, Pair, 
 from fleet.cluster.sites import site_of
 from fleet.cluster.survey import CONFIRMATIONS, Survey
 from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
-from fleet.version import KNOWS_SITES, is_older
 from kernel.actor import Ref
 from transport.router import Router
 
@@ -39,7 +38,6 @@ _CONFIRM_S = 1.0
 class _Machine(NamedTuple):
     site: str
     address: str
-    is_outdated: bool
 
 
 class Surveyor(LeaderActor):
@@ -58,7 +56,7 @@ class Surveyor(LeaderActor):
         """Forget the machines and the measurements."""
         self._machines: dict[str, _Machine] = {}
         self._unread: set[str] = set()
-        #: The revision of the last new machine, label or version. Only what is created later sees its consequences.
+        #: The revision of the last new machine or label. Only what is created later sees its consequences.
         self._changed_at = 0
         self._geography = Geography()
         self._survey = Survey()
@@ -89,7 +87,7 @@ class Surveyor(LeaderActor):
             await pace.rows()
         sites = {machine: known.site for machine, known in self._machines.items()}
         is_measured = 1 < len(set(sites.values())) <= SITES_MAX
-        if any(known.is_outdated for known in self._machines.values()) or not (is_measured or self._geography.machines):
+        if not (is_measured or self._geography.machines):
             return Round()
         if is_measured:
             await self._measure_if_due()
@@ -108,7 +106,7 @@ class Surveyor(LeaderActor):
         record = MachineRecord.load(item.value)
         overrides = self.items(ORDERS).get(key_of(ORDERS, machine))
         site = site_of(orders(overrides).merged(record.metadata))
-        self._machines[machine] = _Machine(site, record.address, is_older(record.argosy, KNOWS_SITES))
+        self._machines[machine] = _Machine(site, record.address)
         if before != self._machines[machine]:
             self._changed_at = max(self._changed_at, item.mod, overrides.mod if overrides is not None else 0)
         if before is not None and before.site != site:

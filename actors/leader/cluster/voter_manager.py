@@ -18,7 +18,6 @@ from fleet.cluster.voters import Change, Member
 from fleet.reach.records import REACH
 from fleet.records import ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
 from fleet.retirement.records import RETIREMENT, Phase
-from fleet.version import KEEPS_STANDBY, KNOWS_SITES, lacking
 from kernel._defects import report_if_defect
 from transport.router import Router
 
@@ -136,7 +135,6 @@ class VoterManager(LeaderActor):
         heard = {*status.active} - unable | {status.id}
         self._silent_since = {member: since for member, since in self._silent_since.items() if member not in heard}
         self._heard_since = {member: self._heard_since.get(member, now) for member in heard}
-        knows_sites = not lacking(KNOWS_SITES, records.values())
         leaving = self._leaving_member()
         members = []
         for member in (*status.voters, *status.learners):
@@ -157,9 +155,8 @@ class VoterManager(LeaderActor):
                     votes=votes,
                     silent_s=silent_s,
                     is_ready=has_log and heard_s >= 0,
-                    location=Location.of(order.merged(record.metadata)) if knows_sites else Location(),
+                    location=Location.of(order.merged(record.metadata)),
                     is_steady=heard_s >= voters.STEADY_S and not leaving and _is_dependable(record, order),
-                    can_stand_by=not lacking(KEEPS_STANDBY, [record]),
                 )
             )
         return [member for member in members if member.id != leaving]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from kernel._defects import report_if_defect
 from kernel.actor import Ref
-from kernel.errors import BadRequest, StillPulling, code_of
+from kernel.errors import StillPulling, code_of
 from transport.router import RemoteRef, Router
 
 from ...operator.verbs import deploy as deploy_verbs
@@ -70,8 +70,6 @@ class Fetches:
             report_if_defect(error)
             if code_of(error) == StillPulling.code:
                 self._advanced_at = actor.now()
-            elif code_of(error) == BadRequest.code:
-                why = ""  # an earlier version, which fetches an image when it starts the unit
         self._asked.discard(what)
         if why is not None:
             self._answers[what] = why

@@ -15,7 +15,7 @@ from ..ingress_polls import BATCH_MAX, ask_ingresses, serving_machines
 
 #: The seconds for which the other ingresses are waited for once one has reached a unit. It covers their next check.
 _AGREEMENT_S = 3.0
-#: The seconds after which a release goes on if no ingress answers, as those of earlier versions never do.
+#: The seconds after which a release goes on if no ingress answers.
 _SILENCE_S = 10.0
 
 

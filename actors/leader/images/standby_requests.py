@@ -65,7 +65,7 @@ class StandbyRequests:
         ]
         stocks = {}
         for machine, answer in zip(requests, await self._actor.ask_all(questions, seconds), strict=True):
-            with suppress(msgspec.ValidationError):  # An error, also that of a host before 0.8.0, tells nothing.
+            with suppress(msgspec.ValidationError):  # An error tells nothing.
                 stocks[machine] = msgspec.convert(answer, Stock)
         return stocks
 

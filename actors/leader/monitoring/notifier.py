@@ -20,7 +20,7 @@ from brain import commands
 from brain.commands import Operation
 from brain.store import Item, Store
 from fleet.notify import delivery, messages
-from fleet.notify.damping import Damper, Departures, during_upgrade, known_kinds
+from fleet.notify.damping import Damper, Departures
 from fleet.notify.gauge import ProblemGauge
 from fleet.notify.patience import Patience
 from fleet.notify.port import SEND_S, Message, Outcome, Sender
@@ -51,7 +51,6 @@ from ...backups.errors import with_restic_errors
 from ...notify_urls import read_url
 from ...operator.verbs import trouble as trouble_verbs
 from ...ports import Ports
-from ...replica.distance import stored_machines
 from ...replica.messages import Query
 from ..leader_actor import LeaderActor, Round
 
@@ -65,8 +64,6 @@ TAKE_OVER_S = SEND_S + 10.0
 WATCHED_S = 600.0
 #: Seconds after which the last look at the troubles no longer counts.
 STALE_S = 20.0
-#: Seconds between two looks at the voters' versions during an upgrade.
-VERSIONS_S = 10.0
 #: The kinds of troubles whose ids have that of a machine in the second place, if the machine is their subject.
 _OF_MACHINES = (
     Kind.MACHINE_LOST,
@@ -126,8 +123,6 @@ class Notifier(LeaderActor):
         self._reported_at = -math.inf  # when all that was due had last been stored
         self._failure: str | None = None  # of the last look that has failed
         self._unchecked_routes = ""  # why the last look could not check the routes
-        self._known_kinds = frozenset[str]()  # to every voter
-        self._versions_due = -math.inf
         self._sending: set[str] = set()  # names of targets, also from an earlier term
         self._waiting: dict[str, tuple[int, float]] = {}  # for another's attempt: the target's revision, and until when
 
@@ -165,8 +160,6 @@ class Notifier(LeaderActor):
         self._patience = None
         self._reported_at = -math.inf
         self._failure = None
-        self._known_kinds = frozenset()
-        self._versions_due = -math.inf
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """The first target may have been added."""
@@ -204,8 +197,6 @@ class Notifier(LeaderActor):
         term = self.term
         answer = await self.ask(self.system.find("control"), trouble_verbs.LIST_HERE(with_held=True), 6.0)
         departures = await self._read_departures()
-        if self._has_targets:
-            await self._check_versions()
         if term != self.term:
             return
         now = self.now()
@@ -221,7 +212,6 @@ class Notifier(LeaderActor):
         self._unchecked_routes = troubles.unchecked.get(Kind.ROUTE_DOWN, "")
         if not self._has_targets:
             return
-        troubles = during_upgrade(troubles, self._known_kinds)
         item = self.items(NOTIFY)[REPORTED]
         reported = Reported.load(item.value)
         changes = self._removals(reported)
@@ -242,16 +232,6 @@ class Notifier(LeaderActor):
             changes.append(commands.put(WAITING, waiting.dump()) if waiting != Waiting() else commands.delete(WAITING))
         if changes:
             await self.decide([commands.modified_at(REPORTED, item.mod)], changes)
-
-    async def _check_versions(self) -> None:
-        if self._known_kinds.issuperset(Kind) or self.now() < self._versions_due:
-            return
-        machines = await self.ask(self.raft_ref, Query(stored_machines, False), 6.0)
-        self._versions_due = self.now() + VERSIONS_S
-        known = known_kinds(machines)
-        if known != self._known_kinds:
-            self._known_kinds = known
-            self._damper = Damper()  # What was held back is reported in one message.
 
     async def _read_departures(self) -> Departures:
         item = self.items(NOTIFY).get(REPORTED)

@@ -7,8 +7,7 @@ placed. A phase that wants to move a unit off a live machine asks ``evict``, whi
 
 from __future__ import annotations
 
-from fleet.records import MACHINES, REBALANCE, MachineRecord
-from fleet.version import KEEPS_VOLUMES, lacking
+from fleet.records import REBALANCE
 
 from ._arrivals import follow_moves
 from ._reliefs import follow_reliefs
@@ -107,20 +106,6 @@ class Phases:
 
 
 def _record_volume_locations(turn: Pass) -> None:
-    """Add the writes that record which machine holds each volume that this pass has bound or changed.
-
-    Nothing is recorded while a voter runs a version that ignores these records, because as leader it would move
-    units away from their data regardless. The units with volumes are then examined again later.
-    """
-    steps = list(turn.view.data_steps())
-    if not steps:
-        return
-    machines = (MachineRecord.load(item.value) for item in turn.view.items(MACHINES).values())
-    if lacking(KEEPS_VOLUMES, machines):
-        for unit in turn.units:
-            spec = turn.view.specs.get(unit)
-            if spec is not None and spec.volumes:
-                turn.waiting.add(unit)
-        return
-    for guard, step in steps:
+    """Add the writes that record which machine holds each volume that this pass has bound or changed."""
+    for guard, step in turn.view.data_steps():
         turn.steps.add([guard], [step])

@@ -11,11 +11,10 @@ from typing import cast
 from fleet.apps import _start_first
 from fleet.apps.records import APPS, AppRecord
 from fleet.deploy.arrivals import Condition
-from fleet.records import MACHINES, MOVES, Desired, MachineRecord, PlaceRecord
+from fleet.records import MOVES, Desired, PlaceRecord
 from fleet.records.units import Relief
 from fleet.scheduling._relief import has_failed
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import STARTS_FIRST, lacking
 
 from ._arrivals import describe_arrival
 from .decisions import Pass, Reason
@@ -43,9 +42,9 @@ def starts_first(view: View, spec: UnitSpec, machine: str) -> bool:
         return False
     record = AppRecord.load(item.value)
     content = view.units[unit].content
-    if record.window is not None or _start_first.choice_obstacle(spec.application, spec, content, record.starts_first):
+    if record.window is not None:
         return False
-    return not lacking(STARTS_FIRST, (MachineRecord.load(item.value) for item in view.items(MACHINES).values()))
+    return not _start_first.choice_obstacle(spec.application, spec, content, record.starts_first)
 
 
 def recent_failure(view: View, unit: str) -> str:

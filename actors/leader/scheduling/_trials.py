@@ -5,7 +5,6 @@ from __future__ import annotations
 from brain import commands
 from fleet.deploy import _overlap
 from fleet.records import UNITS, key_of
-from fleet.version import STARTS_FIRST, is_older
 
 from ...stored_units import dumped
 from .decisions import Pass
@@ -19,19 +18,13 @@ def is_on_trial(view: View, unit: str) -> bool:
 
 
 def end_trials(turn: Pass) -> None:
-    """Write the records of the units whose trials have advanced.
-
-    A machine that was downgraded runs only the wanted run, and reports no trial.
-    """
+    """Write the records of the units whose trials have advanced."""
     view = turn.view
     for machine, unit, _ in view.places_of(unit for unit in turn.units if is_on_trial(view, unit)):
         if machine == view.machine_of_relief(unit):
             continue  # That is about to be removed.
         record = view.units[unit]
         state = view.states(unit).get(machine)
-        if is_older(view.version(machine), STARTS_FIRST):
-            updated = _overlap.stopped_first(record)
-        else:
-            updated = _overlap.advanced(record, state) if state is not None else record
+        updated = _overlap.advanced(record, state) if state is not None else record
         if updated != record:
             turn.steps.add([view.stored.guard(unit)], [commands.put(key_of(UNITS, unit), dumped(updated))])

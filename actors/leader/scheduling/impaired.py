@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from fleet.records import Desired
 from fleet.scheduling import impairments, placement
-from fleet.version import RELEASES_CONTAINERS, is_older
 
 from .decisions import Pass
 from .relocation import relocate
@@ -30,9 +29,8 @@ def leave_engineless(turn: Pass) -> None:
         patience_s = max(spec.lost_after, impairments.ENGINE_S) - view.placements.machines[machine].engine_waited_s
         if turn.losses.holds(machine, impairments.lacks_engine, patience_s) or _lack_most_engines(view):
             continue
-        if not is_older(view.version(machine), RELEASES_CONTAINERS):
-            why = "the container engine of its machine does not answer"
-            relocate(turn, spec, machine, lambda _: True, why, "constraint")
+        why = "the container engine of its machine does not answer"
+        relocate(turn, spec, machine, lambda _: True, why, "constraint")
 
 
 def _lack_most_engines(view: View) -> bool:

@@ -18,7 +18,7 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
 from . import pauses, sidecars
-from ._eviction import Eviction, Takes, Urgency, awaits_image, evict, next_machine, too_many_down
+from ._eviction import Eviction, Takes, Urgency, awaits_image, evict
 from ._starts_at_work import is_reboot_forced, starts_at_work
 from .decisions import Pass
 from .inventory import FAILED_THERE
@@ -132,7 +132,7 @@ def drain(turn: Pass) -> None:
 
 def _outlasts_limit(view: View, spec: UnitSpec, machine: str, order: Drain, is_forced: bool) -> bool:
     """Return whether an updater's drain is called off at its limit, instead of stopping a unit."""
-    if awaits_image(spec, order):  # An updater before 0.8.0 drops ``images`` when it writes.
+    if awaits_image(spec, order):
         return True
     unit = spec.name.full
     is_ordered_rollback = (
@@ -140,12 +140,6 @@ def _outlasts_limit(view: View, spec: UnitSpec, machine: str, order: Drain, is_f
     )
     is_stuck = not is_ordered_rollback and bool(awaited_job(view, unit, machine))
     return not is_forced and (is_stuck or bool(view.machine_of_relief(unit) or starts_at_work(view, [unit], machine)))
-
-
-def must_stay(view: View, unit: str, machine: str) -> str:
-    """Why a unit has no room to leave a machine; empty if it has.  :func:`evict` applies further guards."""
-    target = next_machine(view, view.specs[unit], machine, "drain").machine
-    return too_many_down(view, unit) or ("" if target else "no other machine qualifies")
 
 
 def rebalance(turn: Pass, item: Item | None) -> None:

@@ -22,7 +22,6 @@ from fleet.steering.dns import public_addresses
 from fleet.steering.records import HOLDER, Holder
 from fleet.unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import JUDGES_UPDATES, lacking
 from fleet.withdrawal import CONFIRM_S_MAX, DELAY_S
 
 from ..leader_actor import Transaction
@@ -135,8 +134,7 @@ def _is_over(view: View, pause: Pause, own: Iterable[str] = ()) -> bool:
 
 def _put(view: View, spec: UnitSpec, pause: Pause, need: Need) -> list[Operation]:
     """Return the write that begins a pause now, unless no route has visitors to hold."""
-    machines = (MachineRecord.load(item.value) for item in view.items(MACHINES).values())
-    if not (need.routes or spec.routes) or lacking(JUDGES_UPDATES, machines):
+    if not (need.routes or spec.routes):
         return []
     clients = sorted(name for name, client in need.clients.items() if _is_served(view, _instances(view, client)))
     begun = replace(pause, since=round(view.now, 3), routes=tuple(need.routes), clients=tuple(clients))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from fleet import withdrawal
 from fleet.records import Desired
-from fleet.version import WITHDRAWS, is_older
 
 from .view import View
 
@@ -33,7 +32,7 @@ def is_about_to_withdraw(view: View, unit: str, machine: str) -> bool:
     if spec is None or state is None or state.active not in ("active", "reloading"):
         return False
     ends = wanted.desired is not Desired.LAUNCHED or state.run_id != wanted.run_id or (machine, unit) not in view.places
-    return ends and withdrawal.precedes_sidecars(spec) and not is_older(view.version(machine), WITHDRAWS)
+    return ends and withdrawal.precedes_sidecars(spec)
 
 
 def _is_withdrawing(view: View, unit: str, machine: str) -> bool:

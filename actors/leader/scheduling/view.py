@@ -17,7 +17,6 @@ from fleet.deploy._overlap import in_front
 from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import (
     DONE,
-    MACHINES,
     MOVES,
     ORDERS,
     REACTED,
@@ -45,7 +44,6 @@ from fleet.storage.daemons import STORAGE_UNITS
 from fleet.storage.volumes import REPLICATED
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
-from fleet.version import UNNAMED, version_of
 from fleet.volumes.usage import UNIT_VOLUMES_MAX
 from fleet.volumes.writes import writes_to_memory
 
@@ -187,11 +185,6 @@ class View(ViewIndex):
             item.mod > revision and self.now - self._seen_since.get(machine, self.now) < seconds
             for machine, item in self.alive.items()
         )
-
-    def version(self, machine: str) -> str:
-        """The version of Argosy on a machine."""
-        item = self._items(MACHINES).get(key_of(MACHINES, machine))
-        return version_of(item.value) if item is not None else UNNAMED
 
     def places_of(self, units: Iterable[str]) -> list[tuple[str, str, Item]]:
         """(machine, unit, item) of each placement of these units, in order."""

@@ -14,24 +14,12 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.deploy.arrivals import Arrival, Condition, SecondTest
-from fleet.records import (
-    BY_UPDATER,
-    MACHINES,
-    ORDERS,
-    ROLLOUTS_OF_RELEASES,
-    Desired,
-    Drain,
-    MachineRecord,
-    Orders,
-    ReleaseRollout,
-    key_of,
-)
+from fleet.records import BY_UPDATER, ORDERS, ROLLOUTS_OF_RELEASES, Desired, Drain, Orders, ReleaseRollout, key_of
 from fleet.records.clearances import Clearance, Doubt, DrainRequest
 from fleet.records.machines import Quarantine
 from fleet.scheduling.placement import Candidate
 from fleet.troubles.report import some
 from fleet.updates.fitness import UNITS_MAX
-from fleet.version import JUDGES_UPDATES, WEIGHS_EVIDENCE, lacking, older_voters
 
 from ..scheduling._arrivals import describe_arrival
 from ..scheduling._eviction import Eviction, Urgency, evict, has_unnamed_volumes
@@ -68,10 +56,6 @@ class Clearances:
         units = sum(len(view.by_machine.get(machine, ())) for machine in due)
         self._due_at = now + (units + len(view.watched) + len(view.alive)) / _EXAMINED_PER_S
         self._tests = {machine: test for machine, test in self._tests.items() if machine in due}
-        # An older leader would leave a clearance as it is, so none is given while there could be one.
-        is_asked = any(order.clearance is None for order in due.values())
-        if is_asked and older_voters((item.value for item in view.items(MACHINES).values()), JUDGES_UPDATES):
-            due = {machine: order for machine, order in due.items() if order.clearance is not None}
         work = RunningWork(view)
         view.departures.endangered = {}
         for machine, order in sorted(due.items()):
@@ -261,9 +245,8 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
     recalled = _recalled(view, [arrival.unit for arrival in arrivals], order.clearance.passed)
     clearance = Clearance(request, recalled=recalled, recalled_until=round(view.now + _RECALL_S, 3))
     if order.turn is not None and order.turn.round == request.round:
-        records = (MachineRecord.load(item.value) for item in view.items(MACHINES).values())
         has_failed_twice = any(failure.unit in tried for failure in on_updated)
-        if order.turn.installs and not has_failed_twice and not lacking(WEIGHS_EVIDENCE, records):
+        if order.turn.installs and not has_failed_twice:
             doubts = _new_doubts(view, machine, recalled, failures, on_updated)
             clearance = replace(clearance, doubts=order.clearance.doubts | doubts)
         else:

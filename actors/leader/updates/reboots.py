@@ -16,7 +16,6 @@ from fleet.updates._soak import ServiceSighting
 from fleet.updates.order import canary_first
 from fleet.updates.policy import Policy
 from fleet.updates.rounds import ROUND, Cluster, RebootRound
-from fleet.version import REBOOTS_MACHINES, lacking
 from kernel._defects import report_if_defect
 
 from ...images.messages import UNAVAILABLE
@@ -107,12 +106,11 @@ class Reboots(LeaderActor):
             following, turns = rounds.give_way(current, substitute, cluster)
         else:
             following, turns = rounds.advance(current, cluster)
-        is_held_back = following.number != current.number and lacking(REBOOTS_MACHINES, cluster.machines.values())
         if current.left or not following.left:
             self._due_since = None
         elif self._awaits_machines(cluster):
             return Round(again_s=LOOK_S)
-        if is_held_back or (following == current and not turns):
+        if following == current and not turns:
             return Round(again_s=LOOK_S)
         for machine, turn in turns.items():
             if turn.installs and not turn.is_canceled and not turn.reason:  # It is new.

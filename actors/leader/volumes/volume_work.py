@@ -223,7 +223,7 @@ class VolumeWork:
         return prepared
 
     async def _make_room(self, volume: str, size: int) -> None:
-        """Have old images give way to a restore. A machine before 0.11.0 refuses, and the check of the room decides."""
+        """Have old images give way to a restore. If that fails, the check of the room decides."""
         if size > 0:
             with suppress(*UNAVAILABLE):
                 await self._workers.ask(self._operation.target, MakeRoom(volume, size), bool, ROOM_S)

@@ -10,7 +10,6 @@ import msgspec
 
 from fleet.cluster.limits import Limit
 
-from ...agent.follows import FOLLOWS_MAX
 from ...agent.messages import WATCHES_MAX, CountWatches, WatchCounts
 from ...agent.streams import AGENT_WATCHES_MAX, VOTER_RANGES_MAX, VOTER_WATCHES_MAX
 from ..arguments import Arguments
@@ -32,27 +31,18 @@ _WATCHES = Limit(WATCHES_MAX, "watches of all agents at one voter", VOTER_WATCHE
 _RANGES = Limit(
     WATCHES_MAX, "different ranges that agents watch at one voter", VOTER_RANGES_MAX, _REFUSED, _ADD_VOTERS, _STATUS
 )
-_POLLED = Limit(
-    "follows_max",
-    "watches of agents with version 0.5.0 at one voter",
-    FOLLOWS_MAX,
-    _REFUSED,
-    "Upgrade the agents",
-    ("cluster", "upgrade"),
-)
 #: The limits of a voter, each with the function that picks its count.
 OF_VOTERS: list[tuple[Limit, Callable[[WatchCounts], int]]] = [
     (_OF_ONE_AGENT, lambda counts: counts.of_one_agent),
     (_WATCHES, lambda counts: counts.watches),
     (_RANGES, lambda counts: counts.ranges),
-    (_POLLED, lambda counts: counts.polled),
 ]
 
 
 async def count_here(call: Call, _: Arguments) -> WatchCounts:
     """What this host serves for agents."""
     desk = call.actor.system.find("desk")
-    counts: WatchCounts = await call.ask(desk, CountWatches()) if desk is not None else WatchCounts(0, 0, 0, 0)
+    counts: WatchCounts = await call.ask(desk, CountWatches()) if desk is not None else WatchCounts(0, 0, 0)
     return counts
 
 

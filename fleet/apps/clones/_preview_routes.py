@@ -175,7 +175,7 @@ def _exposed(spec: UnitSpec) -> list[str]:
 
 
 def with_numbers(by_service: Mapping[str, Iterable[Route]]) -> dict[str, list[Route]]:
-    """Return routes that all name a port, as voters before 0.11.0 demand of a preview."""
+    """Return routes that all name a port."""
     return {
         service: [route._replace(port=route.port or str(HTTP_PORT)) for route in own]
         for service, own in by_service.items()

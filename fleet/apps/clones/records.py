@@ -104,10 +104,10 @@ class CloneRecord(Record, frozen=True, omit_defaults=True):
     copy_failed: bool = False  # the reason is that its data or its backup could not be read or written
     problem: str = ""  # why its removal is not complete
     ended: float = 0.0
-    #: whether ``who`` had only an operator's rights; None if a host of version 0.5.0 has written the record
+    #: whether ``who`` had only an operator's rights; None in a record of version 0.5.0
     by_operator: bool | None = None
     progress: CopyProgress | None = None  # of a copy that takes a while
-    preview: Preview | None = None  # hosts before 0.9.0 drop it
+    preview: Preview | None = None
     crowded_out_by: str = ""  # the clone of a preview that had the memory or the space which it needed to be made
     was_overtaken: bool = False  # its copy has failed, because a release or a volume operation of the source began
 

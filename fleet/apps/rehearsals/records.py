@@ -122,12 +122,12 @@ class Run(Record, frozen=True, omit_defaults=True):
     hold: DataHold | None = None  # if it was held because of the data
     relapse: str = ""  # how the old release has failed after the rollback of this one
     way_back: str = ""  # only in answers, while the old release keeps failing: what to do
-    restarts: tuple[str, ...] = ()  # why each attempt after the first was needed; hosts before 0.6.0 drop it
+    restarts: tuple[str, ...] = ()  # why each attempt after the first was needed
     compares: bool = False  # services are also checked by comparison with the live release
     held: tuple[NewImage, ...] = ()  # the new images that it leaves out, because nothing checks a service
     lacks_checks: bool = False  # it was held for that reason
     maintenance: bool = False  # the release of this update gets a maintenance window
-    is_quotable: bool = False  # ``reason`` has no output of the application; hosts before 0.7.0 drop it
+    is_quotable: bool = False  # ``reason`` has no output of the application
 
 
 class Schedule(Record, frozen=True, omit_defaults=True):
@@ -140,7 +140,7 @@ class Schedule(Record, frozen=True, omit_defaults=True):
     tests: tuple[Probe, ...] = ()
     min_age: float = 0.0
     problem: str = ""  # why the last search for images has failed
-    compares: bool = False  # hosts before 0.6.0 drop it
+    compares: bool = False
     maintenance: bool = False  # likewise
 
 
@@ -215,4 +215,4 @@ class Candidate(Record, frozen=True, omit_defaults=True):
     backs_up: bool = False
     maintenance: bool = False
     provenance: Provenance | None = None
-    ignore_obstacles: bool = False  # hosts before 0.11.0 drop it
+    ignore_obstacles: bool = False

@@ -74,7 +74,7 @@ class Route(NamedTuple):
 
     @property
     def is_extended(self) -> bool:
-        """Whether it needs Argosy 0.4.0."""
+        """Whether it has a feature that routes lacked before 0.4.0."""
         return self.options != NO_OPTIONS or self.host.startswith((TCP, TLS, WILDCARD))
 
 

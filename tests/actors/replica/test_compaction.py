@@ -8,27 +8,13 @@ from typing import Any
 
 import pytest
 
-from actors.operator.command import Command
 from actors.replica import compaction, snapshots
 from actors.replica.messages import Propose
 from actors.replica.state import PeerSettings
 from brain import commands, keyspace, retention
 from brain.retention import AutoCompaction
-from kernel.actor import Actor, handles
 
 from .peers import Cluster
-
-
-class Control(Actor):
-    """Tells a member's version."""
-
-    def __init__(self, versions: dict[str, str], name: str) -> None:
-        super().__init__()
-        self._versions, self._name = versions, name
-
-    @handles(Command)
-    def _on_command(self, _: Command) -> dict[str, str]:
-        return {"version": self._versions[self._name]}
 
 
 class Members(Cluster):
@@ -55,11 +41,9 @@ class Members(Cluster):
 
 
 @contextmanager
-def running(voters: str = "a", versions: dict[str, str] | None = None, **settings: Any) -> Iterator[Members]:
+def running(voters: str = "a", **settings: Any) -> Iterator[Members]:
     members = Members(voters, PeerSettings(**settings))
     with members.world:
-        for name in versions or ():
-            members.machines[name].host.system.spawn(Control, versions, name, name="control")
         members.leader(voters)
         members.world.run(0.5)
         yield members
@@ -181,24 +165,10 @@ def test_compaction_by_revisions_keeps_their_number(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.slow("It takes too long for `make test`.")
-@pytest.mark.parametrize("leads", [False, True])
-def test_long_transactions_are_allowed_while_no_member_has_the_previous_version(
-    leads: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(compaction, "VERSIONS_S", 1.0)
-    versions = dict.fromkeys("abc", "0.2.0")
-    with running("abc", versions, auto_compaction=AutoCompaction()) as members:
-        leader = members.leader()
-        members.world.run(2)
-        assert members.has_limits(retention.NONE) and not retention.allows_long_txns(members.store)
-        versions.update(dict.fromkeys("abc", "0.3.0"))
-        members.until(lambda: retention.allows_long_txns(members.store), "refused after the upgrade")
+def test_long_transactions_are_allowed_without_a_new_revision() -> None:
+    with running("abc", auto_compaction=AutoCompaction()) as members:
+        members.until(lambda: retention.allows_long_txns(members.store), "they are still refused")
         assert members.store.revision == 1
-        rolled_back = leader if leads else next(name for name in "abc" if name != leader)
-        versions[rolled_back] = "0.2.0"
-        members.peer(rolled_back).compaction.tick = lambda now: None
-        members.until(lambda: members.has_limits(retention.NONE), "allowed after the rollback")
-        assert compaction.DOWNGRADED in members.store.live
 
 
 def test_snapshots_get_rarer_as_history_grows(monkeypatch: pytest.MonkeyPatch) -> None:

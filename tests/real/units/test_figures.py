@@ -98,7 +98,9 @@ def test_a_file_that_is_read_again_and_again_counts_as_cache() -> None:
             reader.stdout.readline()
             memberships = Path(f"/proc/{reader.pid}/cgroup").read_text()
             counters = group_of(memberships, lambda name: name.startswith("argosy-test-"))
-            wait_until("the cache's deduction", lambda: counters.memory_bytes() - counters.active_cache_bytes() < 2**24)
+            wait_until(
+                "the cache's deduction", lambda: counters.memory_bytes() - counters.memory_and_cache_bytes()[1] < 2**24
+            )
     finally:
         group.remove()
 

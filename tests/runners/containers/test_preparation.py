@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from fleet.container._accounts import ids_of
 from fleet.container.arguments import ContainerRun, ImageSource, Preparation
 from runners.containers import owners, paths
 from runners.containers.engine import Engine
@@ -28,13 +29,13 @@ ACCOUNTS = {
     [("", (0, 0)), ("app", (70, 71)), ("70", (70, 71)), ("5", (5, 0)), ("app:staff", (70, 50)), ("5:6", (5, 6))],
 )
 def test_the_ids_of_a_user(user: str, ids: tuple[int, int]) -> None:
-    assert owners.ids_of(user, ACCOUNTS.__getitem__) == ids
+    assert ids_of(user, ACCOUNTS.__getitem__) == ids
 
 
 @pytest.mark.parametrize("user", ["nobody", "huge", "app:wheel"])
 def test_an_unknown_name_fails_the_start(user: str) -> None:
     with pytest.raises(OSError, match="the image has no"):
-        owners.ids_of(user, ACCOUNTS.__getitem__)
+        ids_of(user, ACCOUNTS.__getitem__)
 
 
 def test_a_directory_of_the_system_is_refused_also_behind_a_link(

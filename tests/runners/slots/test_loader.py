@@ -121,7 +121,7 @@ def test_a_rollback_tries_the_system_of_the_installation(boot: Boot, tmp_path: P
     slots.change_record(lambda record: record.commit("B"))
     assert not why_no_previous(slots.change_record(BootRecord.end_update), "B", slots.has_installed_slot)
     slots.change_record(lambda record: record.order_rollback(Rollback("0.7.0")))
-    slots.change_record(lambda record: record.begin_rollback(60.0, keeps_baseline=False))
+    slots.change_record(lambda record: record.begin_rollback(60.0))
     assert entries(tmp_path) == ["argosy-A-3+3.conf", "argosy-B-2.conf"]
     if boots:
         record = boot("A").change_record(lambda record: record.commit("A"))

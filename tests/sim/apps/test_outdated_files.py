@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from actors.agent.messages import AgentFollow, AgentRange
+from actors.agent.messages import AgentRange, AgentStream, WantedWatch
 from fleet.apps.records import APPS
 from fleet.files import layout
 from transport.router import FromAgent
@@ -44,4 +44,4 @@ def test_an_agent_reads_neither_other_applications_nor_the_history_of_its_own(ya
         assert not deploy(yard, application, {"web.container": text, "main": "1"})
     assert '{"releases":[]}' in answer(AgentRange(APPS + b"shop", None, 0))
     assert "has files of blog" in answer(AgentRange(APPS + b"blog", None, 0))
-    assert "not watch it" in answer(AgentFollow(1, APPS + b"shop", None, 1, 100))
+    assert "not watch it" in answer(AgentStream(0, 1, 0, [WantedWatch(1, APPS + b"shop", None, 1)]))

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from actors.agent.errors import NotAllowed
-from actors.agent.messages import AgentFollow, AgentPropose, AgentRange
+from actors.agent.messages import AgentPropose, AgentRange
+from actors.agent.rights import check_watch
 from brain import commands
 from fleet.files import archive
 from fleet.files.records import ARCHIVES, PIECES
@@ -149,5 +150,7 @@ def test_an_agent_reads_only_the_files_of_its_units(shell: Shell) -> None:
     shell.ok("unit", "start", "web")
     assert refusal(AgentRange(key, None, 0)) is None
     guess = commands.txn([commands.compare(key, "value", "=", value)], [])
-    for message in (AgentRange(key, b"/_argosy/g", 0), AgentFollow(1, key, None, 1, 10), AgentPropose(guess, 1000)):
+    for message in (AgentRange(key, b"/_argosy/g", 0), AgentPropose(guess, 1000)):
         assert isinstance(refusal(message), NotAllowed)
+    with pytest.raises(NotAllowed, match="but not watch them"):
+        check_watch("a1", key, None)

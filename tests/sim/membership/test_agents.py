@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from actors.agent import agent, follows, range_logs, server
+from actors.agent import agent, range_logs, server
 from actors.agent import rights as agent_rights
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentRange, AgentStatus, AgentStream
@@ -580,13 +580,9 @@ def _requests(fleet: Fleet, kind: str) -> int:
     return sum(m.host.system.find("desk").actor_inbox.actor.asked.get(kind, 0) for m in fleet.machines[:3])
 
 
-@pytest.mark.parametrize("has_streams", [True, False], ids=["stream", "polls"])
-def test_another_voter_continues_quiet_watches_without_a_new_read(has_streams, monkeypatch) -> None:
+def test_another_voter_continues_quiet_watches_without_a_new_read(monkeypatch) -> None:
     """Although the last event is compacted, and other keys have changed often since."""
-    if not has_streams:
-        monkeypatch.delitem(server._SERVES, AgentStream)
     monkeypatch.setattr(range_logs, "_BEHIND_MAX", 5)
-    monkeypatch.setattr(follows, "BEHIND_MAX", 5)
     with World(1, Faults()) as world:
         fleet = _fleet(world)
         raft = fleet.machines[0].host.raft
@@ -624,18 +620,6 @@ def test_voters_that_cannot_answer_get_no_new_watches() -> None:
         world.cut = {(voter.name, "a1") for voter in fleet.machines[:3]}
         world.run(8)
         assert _asked(fleet).failovers > 1 and _requests(fleet, "AgentStream") == before
-
-
-def test_a_polled_watch_that_the_peer_dropped_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delitem(server._SERVES, AgentStream)
-    with World(1, Faults()) as world:
-        fleet = _fleet(world)
-        world.run(1)
-        [host] = [m.host for m in fleet.machines if m.name == _asked(fleet).asked]
-        for follow in host.system.find("desk").actor_inbox.actor._follows._follows.values():
-            host.raft.actor_inbox.actor.watches.remove(follow.watch)
-        world.run(agent.VOTERS_S)
-        _unit_on_agent(fleet)
 
 
 def test_a_voter_that_lags_does_not_drop_an_announcement(monkeypatch: pytest.MonkeyPatch) -> None:

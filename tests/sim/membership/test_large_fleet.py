@@ -9,20 +9,10 @@ from typing import Any
 
 import pytest
 
-from actors.agent import agent, follows, server, writes
-from actors.agent.messages import AgentFollow, AgentRange, AgentStatus, AgentStream
+from actors.agent import agent, server, streams, writes
+from actors.agent.messages import AgentRange, AgentStatus, AgentStream
 from actors.replica import presence
-from actors.replica.messages import (
-    NO_LEADER,
-    KeepAlive,
-    Propose,
-    Range,
-    ReplicaError,
-    ReplicaUp,
-    Status,
-    TransferLeadership,
-    Unwatch,
-)
+from actors.replica.messages import NO_LEADER, KeepAlive, Propose, Range, ReplicaError, ReplicaUp, TransferLeadership
 from brain import commands
 from brain.store import StoreError
 from fleet.cluster.grace import PAST_STALLS, PastStalls
@@ -49,14 +39,6 @@ def stage(request: pytest.FixtureRequest) -> Iterator[Stage]:
         yield stage
 
 
-@pytest.fixture(params=[AgentStream, AgentFollow], ids=["stream", "polls"])
-def for_events(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> type:
-    """The request with which agents get their events.  A test must name this fixture before ``stage``."""
-    if request.param is AgentFollow:
-        monkeypatch.delitem(server._SERVES, AgentStream)
-    return request.param
-
-
 def _desks(stage: Stage) -> list[Any]:
     return [voter.host.desk.actor_inbox.actor for voter in stage.fleet.machines[:3]]
 
@@ -67,43 +49,19 @@ def _requests(stage: Stage, kind: str, seconds: float) -> int:
     return sum(desk.asked.get(kind, 0) for desk in _desks(stage)) - before
 
 
-def _follows(stage: Stage) -> int:
-    return sum(len(desk._follows._follows) + desk._streams.watches for desk in _desks(stage))
-
-
-def test_quiet_watches_are_not_repeated_and_still_deliver(for_events: type, stage: Stage) -> None:
-    assert _requests(stage, for_events.__name__, agent.VOTERS_S + 5) == 0
+def test_quiet_watches_are_not_repeated_and_still_deliver(stage: Stage) -> None:
+    assert _requests(stage, "AgentStream", agent.VOTERS_S + 5) == 0
     run(stage, web=WEB + on("a1"))
     assert stage.where("web") == "a1"
 
 
-@pytest.mark.parametrize("for_events", [AgentFollow], indirect=True)
-def test_voters_forget_only_the_watches_that_have_ended(for_events: type, stage: Stage) -> None:
-    raft = stage.machine("a1").host.raft
-    first, *others = raft.actor_inbox.actor._follows
-    raft.tell(Unwatch(first))
-    stage.machine("a2").crash()
-    assert _requests(stage, "AgentFollow", 1.5 * follows.UNUSED_S) == 1
-    assert _follows(stage) == len(others) > 0
-
-
-@pytest.mark.parametrize(
-    ("for_events", "version"),
-    [(AgentStream, "current"), (AgentFollow, "0.5.0"), (AgentFollow, "0.4.0")],
-    indirect=["for_events"],
-)
-def test_a_lost_request_for_events_is_repeated(for_events, stage, version, monkeypatch) -> None:
-    async def plain_status(desk: server.AgentServer, *_: object) -> Any:
-        return await desk.ask(desk.raft_ref, Status(), 3.0)
-
-    if version == "0.4.0":
-        monkeypatch.setitem(server._SERVES, AgentStatus, plain_status)
+def test_a_lost_request_for_events_is_repeated(stage, monkeypatch) -> None:
     with monkeypatch.context() as patch:
-        patch.setitem(server._SERVES, for_events, lambda *_: Promise())
+        patch.setitem(server._SERVES, AgentStream, lambda *_: Promise())
         run(stage, first=WEB + on("a1"))
     stage.put(second=WEB + on("a1"))
     stage.do("unit.start", "second", no_block=True)
-    stage.wait(lambda: stage.where("second"), agent.VOTERS_S + (35 if version == "0.4.0" else 1))
+    stage.wait(lambda: stage.where("second"), agent.VOTERS_S + 1)
 
 
 def test_only_agents_with_exclusive_units_renew_twice_a_second(stage: Stage) -> None:
@@ -180,7 +138,7 @@ def _failing(error):
     return fail
 
 
-def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(for_events, stage, monkeypatch) -> None:
+def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(stage, monkeypatch) -> None:
     stage.machine("a1").host.raft.actor_inbox.actor._choose()  # a follower: it would leave a leader that is behind
     stage.world.run(2 * agent.POLL_S)
     with monkeypatch.context() as patch:
@@ -189,8 +147,10 @@ def test_a_voter_that_is_behind_refuses_reads_but_keeps_leases_and_watches(for_e
             _read(stage, 0.2).get(timeout=0)
         assert _requests(stage, "AgentStatus", 2 * agent.VOTERS_S) <= 2 * 2
         stage.machine("a2").crash()
-        assert _requests(stage, for_events.__name__, 1.5 * follows.UNUSED_S) == 0
-        assert _follows(stage) == len(stage.machine("a1").host.raft.actor_inbox.actor._follows)
+        assert _requests(stage, "AgentStream", 1.5 * streams.UNUSED_S) == 0
+        assert sum(desk._streams.watches for desk in _desks(stage)) == len(
+            stage.machine("a1").host.raft.actor_inbox.actor._follows
+        )
     run(stage, web=WEB + on("a1"))
     assert stage.machine("a1").host.raft.view.failovers == 0
 
@@ -202,9 +162,9 @@ def test_refused_renewals_are_retried_with_backoff(stage, monkeypatch) -> None:
     run(stage, web=WEB + on("a1"))
 
 
-def test_a_watch_that_times_out_at_the_voter_causes_no_reads(for_events, stage, monkeypatch) -> None:
+def test_a_watch_that_times_out_at_the_voter_causes_no_reads(stage, monkeypatch) -> None:
     with monkeypatch.context() as patch:
-        patch.setitem(server._SERVES, for_events, _failing(AskTimeout("the Raft peer is busy")))
+        patch.setitem(server._SERVES, AgentStream, _failing(AskTimeout("the Raft peer is busy")))
         run(stage, first=WEB + on("a1"))
         assert _requests(stage, "AgentRange", 3) == 0
     run(stage, second=WEB + on("a1"))

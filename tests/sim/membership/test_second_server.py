@@ -96,10 +96,6 @@ def test_it_gets_no_vote_that_would_stop_the_cluster_or_be_taken_again(world: Wo
     assert "limited to one voter" in refusal(stage, promote="m2")
 
 
-def test_a_second_server_of_the_previous_version_votes(world: World) -> None:
-    assert voters(grown(world, m2={"trial_from": "0.10.0"})) == ["m1", "m2"]
-
-
 def test_the_first_server_retires_and_an_agent_follows(world: World) -> None:
     stage = grown(world, agents=1)
     assert set(stage.machine("a1").host.raft.view.addresses) == {"m1", "m2"}

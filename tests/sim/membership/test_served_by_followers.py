@@ -111,7 +111,7 @@ def test_an_agent_stays_with_the_leader_while_only_one_follower_answers(world):
     assert not world.run_until(lambda: _voter(site) != leader.name, 2.5 * agent.VOTERS_S)
 
 
-@pytest.mark.parametrize(("case", "alone"), [("together", 0), ("large range", 1), ("earlier voter", len(NETWORKS))])
+@pytest.mark.parametrize(("case", "alone"), [("together", 0), ("large range", 1)])
 def test_reads_share_requests_where_they_can(world, monkeypatch, case, alone):
     site = Site(world)
     for prefix in NETWORKS:
@@ -120,8 +120,6 @@ def test_reads_share_requests_where_they_can(world, monkeypatch, case, alone):
     world.run(0.5)
     if case == "large range":
         monkeypatch.setattr(shared_ranges, "_KEYS_MAX", 1)
-    elif case == "earlier voter":
-        monkeypatch.setattr(server, "_as_reads", server._as_stream_request)
     before = site.requests()
     found = [answer.get(timeout=0)[1] for answer in _read_all(site)]
     assert found == [site.store.range(prefix, prefix_end(prefix)) for prefix in NETWORKS]

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from actors.agent import agent, follows, range_logs, server, streams
+from actors.agent import agent, range_logs, streams
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentStream, StreamAnswer, WantedWatch
 from actors.operator.troubles import watches as watch_limits
@@ -98,18 +98,6 @@ def world():
         yield world
 
 
-def without_streams(monkeypatch, names=None):
-    """Make these voters, or all, refuse streams as version 0.5.0 does."""
-    serve = server._SERVES[AgentStream]
-
-    def serve_or_refuse(desk, machine, message):
-        if names is None or desk.path.partition("/")[0] in names:
-            raise NotAllowed("agents may not ask for dict")
-        return serve(desk, machine, message)
-
-    monkeypatch.setitem(server._SERVES, AgentStream, serve_or_refuse)
-
-
 def history(store, prefix, start):
     events = store.events_since(start)
     return [
@@ -119,9 +107,8 @@ def history(store, prefix, start):
 
 @pytest.mark.parametrize("seed", few_of(range(24), 2))
 def test_no_event_is_lost_repeated_or_reordered(seed, monkeypatch):
-    """Frames are lost, repeated and reordered, voters fail, and in odd seeds one of them has no streams."""
-    without_streams(monkeypatch, {"m2"} if seed % 2 else set())
-    monkeypatch.setattr(streams, "ANSWER_BYTES_MAX", 1 if seed % 3 == 0 else follows.ANSWER_BYTES_MAX)
+    """Frames are lost, repeated and reordered, and voters fail."""
+    monkeypatch.setattr(streams, "ANSWER_BYTES_MAX", 1 if seed % 3 == 0 else streams.ANSWER_BYTES_MAX)
     monkeypatch.setattr(streams, "_EXAMINED_MAX", 1 + seed % 4 * 20)
     prefixes = [PLAIN, PLAIN + b"a/", PLAIN + b"b/", MEMBERS + b"net/"]
     with World(seed, Faults(loss=0.02, duplicate=0.05, reorder=0.1, delay_s_max=0.02)) as world:
@@ -164,28 +151,10 @@ def test_many_watches_share_their_requests_also_when_the_voter_fails(world):
     site.wait(lambda: all(len(watch.changes) == 1 for watch in watches[:100]))
     asked = site.requests() - before
     assert asked["AgentStream"] <= 5
-    assert not asked["AgentFollow"] and not asked["AgentRange"]
+    assert not asked["AgentRange"]
 
 
-def test_an_agent_changes_between_a_stream_and_polls_with_the_version_of_its_voter(world, monkeypatch):
-    old = set()
-    without_streams(monkeypatch, old)
-    site = Site(world)
-    start, watch = site.store.revision + 1, site.watch(PLAIN)
-    for is_old in (True, False):
-        site.voters[0].crash(power=False)
-        old.add("m1") if is_old else old.clear()
-        site.voters[0].start()
-        world.run(6)
-        before = site.requests()
-        site.write(PLAIN + b"key")
-        world.run(0.5)
-        asked = site.requests() - before
-        assert (asked["AgentFollow"], asked["AgentStream"]) == ((1, 0) if is_old else (0, 1))
-    assert watch.changes == history(site.store, PLAIN, start) and len(watch.changes) == 2
-
-
-def test_a_stream_has_the_rights_of_single_watches(world):
+def test_a_stream_serves_only_the_ranges_that_an_agent_may_watch(world):
     site = Site(world)
     site.machine("a1").pause(5)
     forbidden = [
@@ -213,13 +182,11 @@ def test_a_malformed_request_is_refused(world, added):
         site.ask_as_a1({"stream": 0, "request": 1, "taken": 0, "added": added})
 
 
-@pytest.mark.parametrize("limit", ["AGENT_WATCHES_MAX", "VOTER_WATCHES_MAX", "VOTER_RANGES_MAX", "FOLLOWS_MAX"])
+@pytest.mark.parametrize("limit", ["AGENT_WATCHES_MAX", "VOTER_WATCHES_MAX", "VOTER_RANGES_MAX"])
 def test_a_refused_mirror_is_not_ready_and_the_machine_names_the_limit(world, monkeypatch, limit):
-    if limit == "FOLLOWS_MAX":
-        without_streams(monkeypatch)
     site = Site(world)
     with monkeypatch.context() as patch:
-        patch.setattr(follows if limit == "FOLLOWS_MAX" else streams, limit, 1)
+        patch.setattr(streams, limit, 1)
         [mirror] = site.mirrors([PLAIN])
         before = site.requests()
         assert not world.run_until(lambda: mirror.ready, 6)
@@ -320,11 +287,11 @@ def test_a_voter_forgets_old_events_ended_watches_and_lost_agents(world):
     kept, dropped = site.mirrors([PLAIN, PLAIN + b"a/"])
     dropped.stop()
     site.write(PLAIN + b"key")
-    world.run(follows.UNUSED_S + 1)
+    world.run(streams.UNUSED_S + 1)
     assert kept.items and (served.watches, len(served._logs)) == (watches + 1, ranges + 1)
     assert not any(log.events for log in served._logs.all())
     site.machine("a1").crash()
-    site.wait(lambda: served._logs is None, 1.5 * follows.UNUSED_S)
+    site.wait(lambda: served._logs is None, 1.5 * streams.UNUSED_S)
     assert not served.watches and not served._readers
 
 

@@ -8,9 +8,7 @@ from functools import partial
 
 import msgspec
 import pytest
-from msgspec.structs import replace
 
-from actors.machine import Identity
 from actors.operator.command import Command
 from actors.replica.messages import TransferLeadership
 from cli.apps.folder import units_of
@@ -178,14 +176,3 @@ def test_neither_a_short_fault_nor_a_dead_machine_is_a_broken_tunnel(
     site.isolate("a1")
     world.call_later(14, site.broken.clear)
     assert not world.run_until(lambda: bool(site.stored(REACH)), 40)
-
-
-def test_the_evidence_is_deleted_when_a_machine_rolls_back(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    site = Tunneled(world, monkeypatch)
-    site.isolate("a1")
-    site.wait(lambda: site.stored(REACH), 35)
-    record = Identity.record
-    monkeypatch.setattr(Identity, "record", lambda *arguments: replace(record(*arguments), argosy="0.7.0"))
-    site.machine("a3").crash()
-    site.machine("a3").start()
-    site.wait(lambda: not site.stored(REACH))

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from actors.replica.messages import Propose
 from actors.update import updater
-from brain import commands
 from fleet.notify.damping import Damper
-from fleet.records import MACHINES, MachineRecord, key_of
 from kernel.sim import Faults, World
 
 from .. import half_dead
@@ -157,25 +154,6 @@ def test_the_gauge_needs_no_target(monkeypatch):
         site.is_sick = False
         site.world.run(20)
         assert site.gauge()[down] == 0
-
-
-def test_the_upgrade_reports_existing_problems_in_one_message_at_its_end(monkeypatch):
-    with watched(monkeypatch) as site:
-        old = MachineRecord("m2", "m2", "", {}, "", role="voter", argosy="0.6.0")
-        site.fleet.leader().host.raft.tell(Propose(commands.put(key_of(MACHINES, "m2"), old.dump())))
-        site.world.run(1)
-        site.ask("machine.drain", machine="m2", no_block=True)
-        site.machine("m1").crash(power=False)
-        site.machine("m1").start()
-        site.world.run(15)
-        site.is_sick = True
-        site.world.run(70)
-        site.machine("m1").host.system.problems.report("test", "fan broken: replace it")
-        site.world.run(40)
-        site.pager.note_problem()
-        site.fleet.leader().host.raft.tell(Propose(commands.delete(key_of(MACHINES, "m2"))))
-        site.world.run(100)
-        assert site.titles == [f"outage of {SITE}; problem on m1; unhealthy unit shop-web@.service"]
 
 
 def test_a_backup_is_overdue_while_its_timer_is_stopped(tmp_path):

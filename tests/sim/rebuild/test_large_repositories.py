@@ -34,11 +34,5 @@ def test_a_listing_may_take_longer_than_a_request_to_its_machine(backups):
         assert old.ask("host.repository-listings") == []
 
 
-def test_a_machine_of_the_previous_version_is_asked_in_its_own_way(backups):
-    with _production(backups) as old, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(volume_worker, "Request", volume_worker.ListBackups | volume_worker.Step)
-        assert len(old.ask("app.backups", name="shop")) == 1
-
-
 def test_the_verbs_that_wait_for_listings_exist():
     assert set(_LISTING_VERBS) <= COMMANDS.keys()

@@ -192,16 +192,6 @@ def test_the_grace_period_can_be_longer_than_the_default(site: HalfDeadSite) -> 
     assert has_moved(site, "web", home, LEASE_S + 1)
 
 
-def test_nothing_ends_sooner_while_a_voter_has_the_previous_version(world: HalfDeadWorld) -> None:
-    """As the next leader, it would give up the volumes of images too soon."""
-    site = HalfDeadSite(world, previous={"m3"})
-    site.start(db=DB)
-    home = home_of(site, "db")
-    assert "upgrade m3" in refusal(site, "cluster.stall-grace", grace_s=10)
-    site.strike(home, "stuck")
-    assert not has_moved(site, "db", home, 2 * STUCK_S)
-
-
 def test_status_does_not_call_the_units_of_a_stalled_machine_healthy(site: HalfDeadSite) -> None:
     text = WEB + "Application=shop\nUpdate=monitor 1s\n"
     site.fleet.do("app.deploy", name="shop", files=[{"name": "shop-web.container", "content": text}])

@@ -120,17 +120,6 @@ def test_the_brake_applies_to_engines(site: HalfDeadSite) -> None:
     assert has_moved(site, "web", home, 8)
 
 
-def test_a_host_of_the_previous_version_keeps_its_containers(world: HalfDeadWorld) -> None:
-    """It would never release them."""
-    site = HalfDeadSite(world, previous={"m1"})
-    site.start(web=WEB)
-    site.strike("m1", "no engine", 35)
-    site.world.run(38)
-    assert site.where("web") == "m1" and not [
-        row for row in site.fleet.do("unit.history", unit="web") if row["event"] == "left"
-    ]
-
-
 # -- the storage ---------------------------------------------------------------------------------------------------
 
 

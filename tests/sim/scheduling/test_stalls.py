@@ -162,13 +162,6 @@ def test_a_unit_stays_if_its_stalled_machine_claims_it_before_it_is_taken_away(w
     assert ended == []
 
 
-def test_a_cluster_with_an_older_machine_waits_for_no_stall(world: World) -> None:
-    """Its storage members would not notice one."""
-    stage = ready(world, agents=1, m1={"trial_from": "0.4.0"})
-    stage.machine("a1").pause(100)
-    stage.wait(lambda: key_of(ALIVE, "a1") not in stored(stage, ALIVE), LEASE_S + 0.5)
-
-
 @pytest.fixture
 def large(world: World) -> Iterator[Stage]:
     """Agents have the long leases of a large fleet."""

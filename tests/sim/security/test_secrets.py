@@ -6,13 +6,12 @@ from typing import Any
 
 import pytest
 
-from actors.agent.server import AgentFollow
+from actors.agent.messages import AgentStream, WantedWatch
 from actors.operator.command import Command
 from actors.replica.messages import Propose, Query
-from actors.store_client import to_json
 from actors.unit.messages import ReadSecrets
 from brain.store import Store, prefix_end
-from fleet.records import MACHINES, SECRETS, EncryptedSecret, name_in
+from fleet.records import SECRETS, EncryptedSecret, name_in
 from kernel.sim import Faults, SimMachine, World
 from transport.router import FromAgent
 
@@ -137,19 +136,6 @@ def test_a_new_key_is_used_only_when_most_voters_hold_it() -> None:
         assert _stored(world, fleet.machines[0]) == {}
 
 
-def test_nothing_is_encrypted_while_a_voter_runs_an_earlier_version() -> None:
-    """It would hand ciphertext to its units, also when it was off meanwhile."""
-    world = World(1, Faults())
-    with world:
-        fleet = _fleet(world)
-        fleet.machines[1].crash()
-        record = to_json({"name": "m2", "address": "", "endpoint": "", "metadata": {}, "version": ""})  # of 0.1.0
-        _answer(world, fleet.machines[0].host.raft, Propose(["put", MACHINES + b"m2", record]))
-        refused = _answer(world, fleet.machines[0].host.control, SET)
-        assert "encrypting secrets needs Argosy 0.2.0 on every machine that may vote; upgrade m2" in str(refused)
-        assert _stored(world, fleet.machines[0]) == {}
-
-
 def test_a_unit_that_waits_for_a_secret_can_be_stopped() -> None:
     """It says what it waits for, and starts by itself once the key is back."""
     world = World(1, Faults())
@@ -209,7 +195,7 @@ def test_an_agent_follows_no_secrets() -> None:
     with world:
         fleet = _fleet(world, agents=1)
         fleet.do("secret.set", name="db", value=VALUE)
-        follow = FromAgent("a1", AgentFollow(1, SECRETS + b"db", None, 1, 100))
+        follow = FromAgent("a1", AgentStream(0, 1, 0, [WantedWatch(1, SECRETS + b"db", None, 1)]))
         assert "but not watch them" in str(_answer(world, fleet.machines[0].host.desk, follow))
 
 

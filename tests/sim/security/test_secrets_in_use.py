@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from actors.operator.verbs import app_backup, unit
 from cli.session import ClientSession
 from fleet.files.records import SECRET_VERSIONS
-from fleet.notify.damping import known_kinds
-from fleet.records import MACHINES, MachineRecord, name_in
-from fleet.troubles.trouble import Kind
+from fleet.records import name_in
 from fleet.unitfile import needed_secrets
 from fleet.unitfile.draft import MachineSpecifiers
-from fleet.version import VERSION
 from kernel.ports import VolumeError
 from kernel.sim import Faults, World
 from runners.sim.volumes import SimVolumes
@@ -168,13 +164,6 @@ def test_an_automatic_reboot_waits_without_the_lock_and_somebody_is_told(machine
         site.ask("secret.set", name="token", value=b"x")
         site.round("done")
         assert (machine, "reboot", 0) in site.events
-
-
-def test_the_notification_waits_for_the_voters_upgrade(shell):
-    voter = MachineRecord.load(next(iter(stored(shell, MACHINES).values())))
-    assert known_kinds([replace(voter, role="voter", argosy=VERSION)]) == set(Kind)
-    before = known_kinds([replace(voter, role="voter", argosy="0.7.0")])
-    assert Kind.ROUTE_DOWN in before and Kind.SECRET_MISSING not in before
 
 
 def test_the_password_of_known_backups_changes_only_if_it_opens_them(shell, monkeypatch, tmp_path):

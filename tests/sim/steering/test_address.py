@@ -5,12 +5,10 @@ from __future__ import annotations
 import logging
 
 import pytest
-from msgspec.structs import replace
 
 from actors.agent import rights
 from actors.host_actors import Environment
 from actors.ingress import address_keeper
-from actors.local.identity import Identity
 from actors.machine import ShutDown
 from fleet.ingress.floating import FLOATING
 from fleet.records import SECRETS
@@ -266,14 +264,3 @@ def test_a_machine_that_could_not_hold_the_address_says_why_and_is_soon_asked_ag
         assert "a1 cannot hold the floating address: ip has timed out" in pair.troubles()["address"]["reason"]
     pair.world.run(35)
     assert not pair.troubles()
-
-
-def test_the_address_leaves_a_machine_whose_update_was_rolled_back(pair, monkeypatch):
-    """Version 0.5.0 does not put the address on its interface."""
-    pair.enable()
-    record = Identity.record
-    monkeypatch.setattr(Identity, "record", lambda *arguments: replace(record(*arguments), argosy="0.5.0"))
-    pair.machine("a1").crash()
-    pair.machine("a1").start()
-    pair.world.run(20)
-    assert pair.where("argosy-ingress") == "a1m1" and pair.cloud.holder == "m1"

@@ -6,16 +6,15 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from actors.operator._changes import edits
 from actors.replica import packing as packer
 from actors.replica.messages import Propose
 from brain import commands, keyspace, packing, retention, snapshot
 from brain.commands import Command
-from brain.keyspace import FORMAT
 from brain.store import Store
-from fleet.records import MACHINES, PLACES, STATES, UNITS, UPDATES, MachineRecord, UpdateStatus, key_of
+from brain.wal import DamagedLogError
+from fleet.records import MACHINES, PLACES, STATES, UNITS, MachineRecord, key_of
 from kernel.sim import Faults, World
 
 from ..stage import Stage
@@ -77,10 +76,6 @@ class Site(Stage):
         self.wait(lambda: all(write.done for write in writes))
         self.world.run(1)
 
-    def set_update(self, name: str, state: str) -> None:
-        status = UpdateStatus(name, "stable", "a", "1", 1, state, "", {})
-        self.write(commands.put(key_of(UPDATES, name), status.dump()))
-
 
 @pytest.fixture
 def site() -> Iterator[Site]:
@@ -113,37 +108,36 @@ def test_a_rollout_changes_packed_instances(site: Site) -> None:
     site.wait(lambda: {(row["hash"], row["sub"]) for row in site.fleet.do("unit.list")} == {(wanted, "running")}, 60)
 
 
-def test_the_compact_format_waits_for_an_absent_agent_and_for_a_trial(site: Site) -> None:
-    old = MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.3.0")
+def test_the_record_of_an_absent_machine_does_not_delay_the_compact_format(site: Site) -> None:
+    old = MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.2.0")
     site.write(commands.put(key_of(MACHINES, "old"), old.dump()))
-    site.set_update("m2", "trial")
     site.start()
-    site.fill_log()
-    answer = site.fleet.do("cluster.format")
-    assert answer["obstacles"] == ["m2 has not committed its update", "old has a version that cannot read it"]
-    assert answer["bytes"] == answer["plain_bytes"] - keyspace.PLAIN_SAVED_MAX
-    site.write(commands.put(key_of(MACHINES, "old"), replace(old, reads_compact=True).dump()))
-    site.world.run(1)
-    assert FORMAT not in site.store().live and {site.magic(one.name) for one in site.voters()} == {snapshot.MAGIC}
-    site.set_update("m2", "idle")
     site.wait(lambda: site.fleet.do("cluster.format")["format"] == "compact")
     site.fill_log()
     assert {site.magic(one.name) for one in site.voters()} == {snapshot.COMPACT_MAGIC}
 
 
-def test_a_voter_that_may_roll_back_keeps_plain_files_and_is_sent_plain_ones(site: Site) -> None:
+def test_a_voter_that_refuses_a_compact_snapshot_is_sent_a_plain_one(site: Site, monkeypatch) -> None:
+    """A host of 0.11.0 does so while it is on trial."""
+    finish, received = snapshot.Reader.finish, []
+
+    def refuse_compact(reader):
+        meta, store = finish(reader)
+        received.append(store.was_compact)
+        if store.was_compact:
+            raise DamagedLogError("the snapshot", 0, "it is compact")
+        return meta, store
+
     site.start()
     site.wait(lambda: all(site.store(one.name).is_compact for one in site.voters()))
     name = next(one.name for one in site.voters()[::-1] if not one.host.raft.view.leads)
-    site.set_update(name, "trial")
-    site.fill_log()
-    assert site.magic(name) == snapshot.MAGIC
     site.machine(name).crash()
     site.fill_log()
+    site.fill_log()
+    monkeypatch.setattr(snapshot.Reader, "finish", refuse_compact)
     site.machine(name).start()
-    other = next(one.name for one in site.voters() if one.name != name)
     site.wait(lambda: site.machine(name).host.raft.view.snapshot_revision > 500)
-    assert (site.magic(name), site.magic(other)) == (snapshot.MAGIC, snapshot.COMPACT_MAGIC)
+    assert received == [True, False]
 
 
 def test_members_return_to_plain_files_before_a_downgrade_even_one_that_was_away(site: Site) -> None:
@@ -188,25 +182,3 @@ def test_a_cluster_has_a_limit_of_units(site: Site, monkeypatch: pytest.MonkeyPa
     site.do("unit.start", "web@{1..2}")
     assert "cluster_units_max" in site.refusal("unit.start", "web@3")
     site.do("unit.stop", "web@1")
-
-
-def test_a_voter_that_returns_on_trial_keeps_plain_files_although_its_store_is_older(site: Site) -> None:
-    """The entry that tells of its update has not reached it, or is not applied again before a snapshot arrives."""
-    name = next(one.name for one in site.voters()[::-1] if not one.host.raft.view.leads)
-    site.machine(name).crash()
-    site.start()
-    site.wait(lambda: site.store().is_compact)
-    site.set_update(name, "rebooting")
-    site.fill_log()
-    site.machine(name).start()
-    site.wait(lambda: getattr(site.machine(name).host.raft.view, "snapshot_revision", 0) > 250)
-    assert site.magic(name) == snapshot.MAGIC
-
-
-def test_the_first_compact_snapshot_waits_until_the_log_is_applied(site: Site) -> None:
-    """A later entry may say that this machine is on trial."""
-    site.start()
-    site.wait(lambda: all(site.store(one.name).is_compact for one in site.voters()))
-    site.machine("m3").host.raft.view.is_current = False
-    site.fill_log()
-    assert [site.magic(name) for name in ("m1", "m3")] == [snapshot.COMPACT_MAGIC, snapshot.MAGIC]

@@ -8,11 +8,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from actors.agent import rights
 from actors.agent.errors import NotAllowed
-from actors.local import endpoints, lease
+from actors.local import lease
 from actors.local.lease import LEASE_S
-from actors.local.states import UnitStates
 from actors.local.store import StoreAccess
 from actors.operator.command import Command
 from actors.replica.messages import Propose
@@ -190,61 +188,6 @@ def test_an_agent_writes_only_valid_records_of_units_that_are_placed_on_it(stage
         ("delete", ENDPOINTS + b"\xff/a1/\xff"),
     ):
         assert refusal(*command) == NotAllowed.code, command
-
-
-def refuse_records(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let voters refuse every command with an endpoint record, as those of 0.2.0 do."""
-    check = rights.check_command
-
-    def check_as_before(agent: str, name: str, command: Any) -> Any:
-        if ENDPOINTS.decode() in repr(command):
-            raise NotAllowed(f"machine {agent} may not change this key")
-        return check(agent, name, command)
-
-    monkeypatch.setattr(rights, "check_command", check_as_before)
-
-
-def test_an_agent_of_an_older_voter_runs_its_units_and_writes_their_records_later(stage: Stage) -> None:
-    with pytest.MonkeyPatch.context() as older:
-        refuse_records(older)
-        start(stage, api=on("a1"))
-        stage.wait(lambda: b"/services/api/api" in live(stage), 1)
-        assert stage.fleet.stop_host(stage.machine("a1"))
-        stage.machine("a1").start()
-        stage.world.run(LEASE_S)
-        assert (stored(stage), stage.fleet.books.starts) == (set(), 1)
-    stage.wait(lambda: stored(stage) == {"api.service"}, endpoints.RETRY_S + 1)
-
-
-def test_an_older_voter_delays_the_deletion_of_a_record_but_no_stop_or_start(stage: Stage) -> None:
-    start(stage, api=on("a1"))
-    stage.wait(lambda: stored(stage))
-    with pytest.MonkeyPatch.context() as older:
-        refuse_records(older)
-        stage.do("unit.restart", "api")
-        stage.do("unit.destroy", "api")
-        stage.wait(lambda: not stage.running() and b"/services/api/api" not in live(stage), 1)
-        assert (stored(stage), stage.fleet.books.starts) == ({"api.service"}, 2)
-    stage.wait(lambda: not stored(stage), endpoints.RETRY_S + 1)
-
-
-def test_records_that_a_rolled_back_host_left_are_hidden_and_then_deleted(stage: Stage) -> None:
-    host, report = stage.machine("a1"), UnitStates.report
-    start(stage, api=on("a1"), gone=on("a1", "[X-Argosy]\nPort=http"))
-    stage.wait(lambda: len(stored(stage)) == 2)
-    with pytest.MonkeyPatch.context() as older:
-        older.setattr(endpoints.StoredEndpoints, "changes", lambda *_: {})
-        older.setattr(UnitStates, "report", lambda states, state: report(states, replace(state, endpoint=None)))
-        older.setattr(lease, "AliveRecord", _OlderAlive)
-        host.crash(power=False)
-        host.start()
-        stage.do("unit.destroy", "gone")
-        stage.world.run(1)
-        assert len(stored(stage)) == 2
-        assert stage.fleet.do("unit.status", unit="api")["rows"][0]["endpoints"] == {}
-        host.crash(power=False)
-    host.start()
-    stage.wait(lambda: stored(stage) == {"api.service"}, LEASE_S)
 
 
 def test_stale_records_do_not_cost_a_running_unit_its_state(stage: Stage) -> None:

@@ -111,19 +111,6 @@ def test_a_slow_service_is_awaited_beyond_the_drain_limit(world: World, monkeypa
     assert estate.where("pinned") == home
 
 
-def test_a_round_goes_on_without_clearances_while_a_voter_is_older(world: World) -> None:
-    estate = Estate(world)
-    older = estate.machine("m3")
-    assert estate.fleet.stop_host(older)
-    estate.fleet._about["m3"] = {"trial_from": "0.7.0"}
-    older.start()
-    estate.run_containers(web=WEB)
-    world.run(5)
-    estate.ask("machine.reboot", machines=[estate.where("web")])
-    estate.round("done")
-    assert estate.starts("web") == 2
-
-
 def test_the_first_round_includes_a_machine_that_is_slow_to_enable_updates(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

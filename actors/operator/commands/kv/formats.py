@@ -63,7 +63,7 @@ async def choose(call: Call, args: FormatArguments) -> Format:
 async def _rewriting(call: Call, since: int) -> list[str]:
     """The names of the members that may have the compact format on their disks."""
     status = await call.status()
-    members = [one for one in status.voters + status.learners if formats.may_be_compact(_replica(call), one)]
+    members = status.voters + status.learners
     answers = await call.on_all([(member, cluster_verbs.FORMAT_HERE()) for member in members], ANSWER_S)
     done = {member for member, answer in zip(members, answers, strict=True) if answer == {"plain_since": since}}
     return sorted(call.fleet.machine_name(member) for member in members if member not in done)
