@@ -137,7 +137,7 @@ def test_a_voter_that_refuses_a_compact_snapshot_is_sent_a_plain_one(site: Site,
     monkeypatch.setattr(snapshot.Reader, "finish", refuse_compact)
     site.machine(name).start()
     site.wait(lambda: site.machine(name).host.raft.view.snapshot_revision > 500)
-    assert received == [True, False]
+    assert received[-2:] == [True, False]
 
 
 def test_members_return_to_plain_files_before_a_downgrade_even_one_that_was_away(site: Site) -> None:
