@@ -20,7 +20,6 @@ import os
 import select
 import signal
 import socket
-import subprocess
 import sys
 import threading
 import time
@@ -129,8 +128,6 @@ class Guard:
 
     def pin(self) -> None:
         """Wait for no disk from now on."""
-        # Python before 3.11.5 holds the interpreter's lock from vfork(2) until the child has read its program.
-        subprocess._USE_VFORK = False  # type: ignore[misc]
         folder, name = os.path.split(self._engine_path)  # /var/run is a link on the disk
         self._engine_path = os.path.join(os.path.realpath(folder), name)
         self._reading.run()

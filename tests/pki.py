@@ -57,7 +57,7 @@ def make(
         x509.random_serial_number(),
         *(moment.replace(tzinfo=None) + timedelta(days=day) for day in days),
     ).add_extension(x509.BasicConstraints(ca=not hosts, path_length=None), critical=True)
-    # Python 3.13 demands the identifiers of the keys, and an authority's key usage.
+    # Python demands the identifiers of the keys, and an authority's key usage.
     builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), False)
     if has_key_usage and not hosts:

@@ -34,7 +34,7 @@ LOOPBACK_NAMES = ("localhost", "127.0.0.1", "::1")
 SERVER = "server"
 #: Errors of reading a certificate, a request or a key.
 _UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion)
-#: Strict clients, such as Python's from 3.13 on, require it of an authority.
+#: Strict clients, such as Python's, require it of an authority.
 _SIGNS_CERTIFICATES = x509.KeyUsage(
     digital_signature=False,
     content_commitment=False,

@@ -23,8 +23,8 @@ SITE = f"lib/python{PYTHON}/site-packages"
 _NEEDED = re.compile(rf"bin/python{PYTHON}$|lib/python{PYTHON}/|lib/[^/]+\.so\.|lib/ossl-modules/|ssl/openssl\.cnf$")
 _UNUSED = re.compile(
     r"__pycache__|\.orig$|^lib/libpython"
-    rf"|^lib/python{PYTHON}/(config-|distutils|ensurepip|idlelib|lib2to3|pydoc_data|site-packages|test/|tkinter|turtle)"
-    r"|/lib-dynload/(_crypt|_curses|_test|_tkinter|_xx|nis|readline|xx)"
+    rf"|^lib/python{PYTHON}/(config-|ensurepip|idlelib|pydoc_data|site-packages|test/|tkinter|turtle)"
+    r"|/lib-dynload/(_ctypes_test|_curses|_test|_tkinter|_xx|readline|xx)"
 )
 #: Of plotly, the console needs only plotly.js.
 _UNUSED_IN_WHEELS = re.compile(r"[^/]+\.data/|_plotly_utils/|plotly/(?!__init__\.py$|package_data/plotly\.min\.js$)")

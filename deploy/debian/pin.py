@@ -16,7 +16,7 @@ from runners.os_image.payload import DOWNLOADERS
 ROOT = Path(__file__).resolve().parents[2]
 PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 #: Python, and the libraries of the modules that ``cli/provision/runtime.py`` keeps.
-CONDA = {"python", "bzip2", "libexpat", "libffi", "liblzma", "libsqlite", "libuuid", "libzlib", "openssl"}
+CONDA = {"python", "bzip2", "libexpat", "libffi", "liblzma", "libmpdec", "libuuid", "libzlib", "openssl", "zstd"}
 #: Only the parts of plotly that are left out need it.
 UNUSED = {"narwhals"}
 #: Local folders of wheels are not available to others.
@@ -25,14 +25,20 @@ ONLY_PYPI = ("PIP_CONFIG_FILE=/dev/null", "PIP_FIND_LINKS=", "PIP_EXTRA_INDEX_UR
 
 def python(architecture: str, scratch: str) -> set[tuple[str, str]]:
     """The names and digests of conda's packages."""
-    command = ["env", f"CONDA_OVERRIDE_GLIBC=2.{GLIBC_MINOR}", "micromamba", "create", "--dry-run", "--json", "--yes"]
-    command += [f"--prefix={scratch}/python", f"--platform={PLATFORMS[architecture]}", "--override-channels"]
-    settings = Path(scratch, "mambarc.yaml")
-    settings.write_text('pinned_packages: ["icu <0"]')  # some builds of SQLite need it, and it is as large as Python
-    command.append(f"--rc-file={settings}")
-    plan = json.loads(subprocess.check_output([*command, "--channel=conda-forge", f"python={PYTHON}"]))
-    found = (one for one in plan["actions"]["LINK"] if one["name"] in CONDA)
+    # Some builds of SQLite need ICU, which is as large as Python. The newest one without it may be older than Python
+    # asks for, so tests/deploy/test_runtime.py checks that it has every function that Python calls.
+    found = [one for one in _solve(architecture, scratch, f"python={PYTHON}") if one["name"] in CONDA]
+    found += [one for one in _solve(architecture, scratch, "libsqlite", "icu <0") if one["name"] == "libsqlite"]
     return {(f"conda-forge/{PLATFORMS[architecture]}/{Path(one['url']).name}", one["sha256"]) for one in found}
+
+
+def _solve(architecture: str, scratch: str, wanted: str, *pins: str) -> list[dict[str, str]]:
+    settings = Path(scratch, "mambarc.yaml")
+    settings.write_text(f"pinned_packages: {json.dumps(pins)}")
+    command = ["env", f"CONDA_OVERRIDE_GLIBC=2.{GLIBC_MINOR}", "micromamba", "create", "--dry-run", "--json", "--yes"]
+    command += [f"--prefix={scratch}/python", f"--platform={PLATFORMS[architecture]}", f"--rc-file={settings}"]
+    plan = json.loads(subprocess.check_output([*command, "--override-channels", "--channel=conda-forge", wanted]))
+    return plan["actions"]["LINK"]
 
 
 def wheels(architecture: str, scratch: str) -> set[tuple[str, str]]:

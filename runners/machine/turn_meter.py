@@ -72,13 +72,7 @@ class TurnMeter:
         """Whether the loop is held now; if so, note what it runs.  For another thread."""
         if time.monotonic() - self._due < LONG_S / 2:
             return False
-        # Python 3.11 may collect garbage while it makes an object for a frame.  The callbacks of a collection let the
-        # loop's thread go on and leave that frame, which deadlocks or crashes the process.
-        gc.disable()
-        try:
-            self.calls = _calls_of(sys._current_frames().get(self._thread))
-        finally:
-            gc.enable()
+        self.calls = _calls_of(sys._current_frames().get(self._thread))
         return True
 
     def _on_collection(self, phase: str, _: Mapping[str, int]) -> None:

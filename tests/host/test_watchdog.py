@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import logging
 import threading
 import time
@@ -125,20 +124,6 @@ def test_a_long_turn_is_measured_and_named(
     with caplog.at_level(logging.INFO, "argosy.loop"):
         _watched(tmp_path, test)
     assert "a turn of the event loop took" in caplog.text
-
-
-def test_no_garbage_is_collected_while_frames_are_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    """In Python 3.11, that could crash the process."""
-    monkeypatch.setattr(turn_meter, "_calls_of", lambda frame: f"collecting: {gc.isenabled()}")
-
-    async def test() -> None:
-        loop = asyncio.get_running_loop()
-        meter = TurnMeter(loop, LoopDispatcher(loop))
-        compute_until(meter.look)
-        meter.close()
-        assert (meter.calls, gc.isenabled()) == ("collecting: False", True)
-
-    asyncio.run(test())
 
 
 @pytest.mark.parametrize(

@@ -104,7 +104,7 @@ def disk(tmp_path: Path) -> Iterator[Disk]:
 
 @pytest.mark.thorough("It waits for a real time limit.")
 def test_a_refusal_that_waits_for_its_program_does_not_delay_the_kill(disk: Disk) -> None:
-    """Python before 3.11.5 holds the interpreter's lock from ``vfork`` until the child has loaded its program."""
+    """A thread that starts a program must not hold the interpreter's lock while the child waits for the disk."""
     exclusive = disk.container("exclusive")
     disk.container("database", json.dumps([str(disk.root)]))
     disk.lease.renew(0, 1000)  # without an engine, the guard looks for containers only in this stage
