@@ -5,6 +5,8 @@ Names are loaded on first use, because the installed commands also start in this
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from transport.context import Context, ContextError
+
     from ._answers import App, AppStatus, Deployment, Key, Machine, Release, Unit
     from ._cluster import Apps, Cluster, Keys, Machines, Units, connect
     from ._errors import Error, Forbidden, Invalid, NotFound, Timeout, Unavailable
@@ -16,9 +18,11 @@ else:
         from ._packages import refuse_shadows
 
         refuse_shadows()
+        from transport import context
+
         from . import _answers, _cluster, _errors
 
-        defined = vars(_cluster) | vars(_answers) | vars(_errors)
+        defined = vars(context) | vars(_cluster) | vars(_answers) | vars(_errors)
         globals().update({export: defined[export] for export in __all__})
         return defined[name]
 
@@ -31,6 +35,8 @@ __all__ = [
     "AppStatus",
     "Apps",
     "Cluster",
+    "Context",
+    "ContextError",
     "Deployment",
     "Error",
     "Forbidden",

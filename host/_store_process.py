@@ -46,7 +46,7 @@ from .api import ClientApi, expiry_metrics, make_exporter, serve_metrics
 from .config import HostConfig
 from .listeners import listen_addresses, resolve
 from .membership import HostError, Membership
-from .shutdown import cancel_other_tasks, transfer_leadership
+from .shutdown import transfer_leadership
 from .store_only import StoreOnly, announce_readiness
 from .watchdog import Watchdog
 
@@ -255,7 +255,6 @@ def serve_process(config: HostConfig, make: Callable[[], StoreProcess]) -> int:
         logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, config.listeners)
         error = await host.ended
         await host.stop()
-        await cancel_other_tasks()
         return host.exit_status if error is None else _failed(config, error)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:

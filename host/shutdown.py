@@ -32,8 +32,6 @@ SYSTEMCTL_S = 5.0
 #: Seconds that all units together have to stop when the machine shuts down, and that the host needs afterwards.
 STOP_UNITS_S = 900.0
 END_S = 15.0
-#: Seconds that canceled tasks have to end, before they are canceled again.
-_CANCEL_S = 2.0
 #: Exists while the removal of the package stops the host.
 REMOVAL_MARK = Path("/run/argosy.removal")
 
@@ -123,17 +121,3 @@ async def transfer_leadership(raft: Ref) -> None:
                 await asyncio.sleep(TRANSFER_CHECK_S)
     except Exception as error:  # a replica that still reads its disk does not answer in time
         logger.info("leadership was not transferred: %s", str(error) or "no answer in time")
-
-
-async def cancel_other_tasks() -> None:
-    """Cancel the loop's other tasks until none is left.
-
-    asyncio cancels them once, and then waits for ever. But before Python 3.12, ``wait_for`` swallows a cancellation
-    that arrives together with its result, which is likely on a busy machine.
-    """
-    while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
-        for task in tasks:
-            task.cancel()
-        _, pending = await asyncio.wait(tasks, timeout=_CANCEL_S)
-        for task in pending:
-            logger.warning("a task delays the shutdown: %s", task.get_coro())

@@ -8,7 +8,7 @@ import ssl
 def client_context(authorities: str | None = None) -> ssl.SSLContext:
     """Return a context that verifies the chain and the name, against a file of authorities or the system's.
 
-    By default, Python would also demand extensions that private authorities often omit, and that Docker and etcd do without.
+    Python would also demand extensions that private authorities often omit, and that Docker and etcd do without.
     """
     return _without_strictness(ssl.create_default_context(cafile=authorities))
 

@@ -21,7 +21,9 @@ SUITE = "trixie"
 #: Where the root has its copy of this tree.
 CHECKOUT = "/srv/argosy"
 #: What a developer's computer has before the first ``make``.
-_TOOLS = "make git python3-venv python3-dev"
+_TOOLS = "make git"
+#: Debian has no Python that is new enough.
+_PYTHON = (ROOT / ".python-version").read_text().strip()
 #: With these files, apt, pip and micromamba reach the same mirrors as on this machine.
 _NETWORK_FILES = ("/etc/resolv.conf", "/etc/hosts", "/etc/pip.conf", "/etc/ssl/certs/ca-certificates.crt")
 #: Variables that would lead to this machine's programs or folders, or pass the outer ``make``'s arguments on.
@@ -37,6 +39,8 @@ export PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root LANG=C.UTF-8
 umount --lazy /mnt
 cd {CHECKOUT}
 deploy/debian-packages {_TOOLS}
+[ -e /opt/python/bin/python{_PYTHON} ] || micromamba create -qy -p /opt/python -c conda-forge python={_PYTHON}
+ln -sf /opt/python/bin/python{_PYTHON} /usr/local/bin
 exec "$@"
 """
 
@@ -56,8 +60,7 @@ def _refresh(root: Path) -> None:
     """Copy this machine's network settings, and this tree with its history and its uncommitted changes."""
     for path in filter(os.path.exists, _NETWORK_FILES):
         shutil.copy(path, root / path[1:])
-    if micromamba := shutil.which("micromamba"):
-        shutil.copy(micromamba, root / "usr/local/bin")
+    shutil.copy(shutil.which("micromamba"), root / "usr/local/bin")
     checkout = root / CHECKOUT[1:]
     # Unchanged files keep their times, so that make installs nothing again.
     options = ("--recursive", "--links", "--perms", "--checksum", "--delete")
@@ -73,6 +76,8 @@ def main(command: list[str]) -> int:
         sys.exit(__doc__)
     if reason := missing("rsync"):
         sys.exit(reason)
+    if not shutil.which("micromamba"):
+        sys.exit(f"micromamba is missing; the root needs it to install Python {_PYTHON} from conda-forge")
     root = trees.cached(f"{SUITE}-root", _create)
     with root.with_suffix(".use").open("w") as lock:
         try:

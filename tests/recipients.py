@@ -8,6 +8,7 @@ import email.policy
 import json
 import ssl
 import threading
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -15,7 +16,8 @@ from email.message import EmailMessage, Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from aiosmtpd.smtp import SMTP, AuthResult
+with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # It imports typing.ByteString.
+    from aiosmtpd.smtp import SMTP, AuthResult
 
 #: In the URLs of tests, and nowhere else.
 TOKEN = "s3cr3tT0ken"

@@ -28,8 +28,6 @@ def read_source(path: Path, private: Paths | None = None) -> list[Entry]:
         return _walk(os.fsencode(path.resolve(strict=True)), Paths() if private is None else private)
     except OSError as error:
         raise ValueError(f"{os.fsdecode(error.filename or path)}: {error.strerror}") from None
-    except RuntimeError:
-        raise ValueError(f"{path}: its symbolic links form a loop") from None
 
 
 def packed(entries: list[Entry]) -> bytes:

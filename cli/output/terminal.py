@@ -9,6 +9,7 @@ they stay as they are.  Programs that run in a unit with this terminal as their 
 from __future__ import annotations
 
 import io
+import os
 import sys
 from typing import TYPE_CHECKING, TextIO
 
@@ -74,6 +75,7 @@ def _protected(stream: TextIO) -> TextIO:
 
 def protect() -> None:
     """From here on nothing that is printed controls the terminal."""
+    os.environ["PYTHON_COLORS"] = "0"  # The colours of a traceback would be escaped too.
     sys.stdout, sys.stderr = _protected(sys.stdout), _protected(sys.stderr)
 
 

@@ -26,7 +26,7 @@ ONLY_PYPI = ("PIP_CONFIG_FILE=/dev/null", "PIP_FIND_LINKS=", "PIP_EXTRA_INDEX_UR
 def python(architecture: str, scratch: str) -> set[tuple[str, str]]:
     """The names and digests of conda's packages."""
     # Some builds of SQLite need ICU, which is as large as Python. The newest one without it may be older than Python
-    # asks for, so tests/deploy/test_runtime.py checks that it has every function that Python calls.
+    # asks for, so tests/deploy/test_packaged_python.py checks that it has all that Python calls.
     found = [one for one in _solve(architecture, scratch, f"python={PYTHON}") if one["name"] in CONDA]
     found += [one for one in _solve(architecture, scratch, "libsqlite", "icu <0") if one["name"] == "libsqlite"]
     return {(f"conda-forge/{PLATFORMS[architecture]}/{Path(one['url']).name}", one["sha256"]) for one in found}

@@ -45,7 +45,10 @@ jobs:
           path: /tmp/build-cache
           key: build-${{ github.sha }}
           restore-keys: build-
-      - run: pipx install "$ARGOSY_PACKAGE"
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - run: pipx install --python python3.15 "$ARGOSY_PACKAGE"
       - run: docker buildx create --name ci --driver docker-container
       - id: deploy
         env:
@@ -65,7 +68,10 @@ jobs:
     runs-on: ubuntu-24.04
     concurrency: preview-${{ github.event.number }}
     steps:
-      - run: pipx install "$ARGOSY_PACKAGE"
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - run: pipx install --python python3.15 "$ARGOSY_PACKAGE"
       - env:
           CONTEXT: ${{ secrets.PREVIEW_CONTEXT }}
           PREVIEW: pr-${{ github.event.number }}
@@ -86,7 +92,10 @@ jobs:
           path: /tmp/build-cache
           key: build-${{ github.sha }}
           restore-keys: build-
-      - run: pipx install "$ARGOSY_PACKAGE"
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - run: pipx install --python python3.15 "$ARGOSY_PACKAGE"
       - run: docker buildx create --name ci --driver docker-container
       - env:
           CONTEXT: ${{ secrets.DEPLOY_CONTEXT }}

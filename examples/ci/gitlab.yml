@@ -11,11 +11,11 @@ variables:
   PIPX_BIN_DIR: /usr/local/bin
 
 default:
-  image: debian:13
+  image: python:3.15-slim-trixie
   before_script:
     - apt-get update -q
     - apt-get install -qy --no-install-recommends ca-certificates docker-buildx docker-cli docker-compose git pipx
-    - pipx install "$ARGOSY_PACKAGE"
+    - pipx install --python python3.15 "$ARGOSY_PACKAGE"
 
 .build:
   services: [docker:28-dind]

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -20,6 +21,8 @@ from ..real.stock.packages import CACHE_HOME
 
 #: Uses that have a fallback, which their own tests cover.
 OPTIONAL = {"runners/shim/foreign.py os pidfd_open", "runners/units/probes.py os pidfd_open"}
+#: The libraries of the packages on which that of Argosy depends.
+OF_THE_SYSTEM = re.compile(r"ld-linux|lib(c|m|dl|rt|util|pthread|gcc_s|stdc\+\+)\.so")
 PRINT_MISSING = """
 import sys
 for line in sys.stdin:
@@ -71,3 +74,26 @@ def test_it_lacks_nothing_that_the_source_uses(tmp_path: Path, monkeypatch: pyte
         return set(subprocess.check_output([python, "-Ic", PRINT_MISSING], input="".join(used), text=True).splitlines())
 
     assert missing(unpack_python(sources, tmp_path)) - missing(sys.executable) - OPTIONAL == set()
+
+
+def _symbols(path, selection):
+    listed = subprocess.check_output(["readelf", "--wide", "--dyn-syms", path], text=True)
+    rows = (row for row in map(str.split, listed.splitlines()) if len(row) > 7 and row[4] == "GLOBAL")
+    return {row[7].partition("@")[0] for row in rows if selection(row[6])}
+
+
+@pytest.mark.parametrize("architecture", package.ARCHITECTURES)
+def test_its_modules_find_their_libraries(architecture, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(CACHE_HOME))
+    sources = [one for one in package.sources_of(package.own_program(), architecture) if one.path.suffix == ".conda"]
+    python = unpack_python(sources, tmp_path)
+    dynamic = subprocess.check_output(["readelf", "--dynamic", python, *tmp_path.rglob("*.so*")], text=True)
+    needed = set(re.findall(r"\(NEEDED\).*\[(.+)\]", dynamic))
+    assert "libzstd.so.1" in needed
+    assert {
+        name for name in needed if not (tmp_path / "lib" / name).exists() and not OF_THE_SYSTEM.match(name)
+    } == set()
+
+    (module,) = tmp_path.rglob("_sqlite3.*.so")
+    called = {name for name in _symbols(module, lambda section: section == "UND") if name.startswith("sqlite3")}
+    assert called and called <= _symbols(tmp_path / "lib/libsqlite3.so.0", lambda section: section != "UND")

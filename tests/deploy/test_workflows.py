@@ -210,4 +210,4 @@ def test_a_branch_is_previewed_and_then_deployed(runner: Runner, system: str, ho
     assert runner.visit("counter.test")[1].startswith(f"{system} edition")
     newest = runner.site.json("app", "releases", "shop")[-1]
     assert newest["who"] == "ci" and newest["rehearsal"] and commit in str(newest["commit"])
-    assert f"pipx install {PACKAGE}" in runner.calls.read_text()
+    assert f"pipx install --python python3.15 {PACKAGE}" in runner.calls.read_text()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
@@ -60,22 +59,3 @@ def test_a_step_that_times_out_says_so(step, monkeypatch: pytest.MonkeyPatch, ca
     with caplog.at_level("INFO"):
         asyncio.run(step(Mock()))
     assert caplog.messages[0].endswith(": no answer in time")
-
-
-def test_a_task_that_swallows_its_cancellation_is_named_and_ended(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    async def stubborn() -> None:
-        with suppress(asyncio.CancelledError):
-            await asyncio.Event().wait()
-        await asyncio.Event().wait()
-
-    async def stop() -> bool:
-        task = asyncio.create_task(stubborn())
-        await asyncio.sleep(0)
-        await shutdown.cancel_other_tasks()
-        return task.cancelled()
-
-    monkeypatch.setattr(shutdown, "_CANCEL_S", 0.0)
-    assert asyncio.run(stop())
-    assert "stubborn" in caplog.text

@@ -16,7 +16,8 @@ from .signatures import accepts
 INVENTORY = Path(__file__).with_name("inventory.txt")
 HEADER = """\
 # Argosy's public interface; docs/reference/interface.md explains the lines.
-# `python -m tests.interface` adds what the code offers besides.  Do not change or delete a released line.
+# `python -m tests.interface` adds what the code offers besides.
+# Change or delete a released line only with an upgrade step in the changelog.
 """
 
 

@@ -23,7 +23,7 @@ PARTS = {
     "errors": Part(("error", "exit"), tables.errors),
     "json": Part(("actor", "json"), json_output.collect),
     "metrics": Part(("metric",), tables.metrics),
-    "python": Part(("module", "python"), lambda: python_api.collect(recorded("python"))),
+    "python": Part(("python",), python_api.collect),
     "routes": Part(("grpc", "route"), routes.collect),
     "unit-keys": Part(("unit-key",), tables.unit_keys),
     "unit-options": Part(("podman-option", "route-option"), tables.unit_options),

@@ -1,117 +1,82 @@
-"""The public names of Python modules, with their members and signatures.
+"""The public Python names, with their members and signatures: the package ``argosy``, and what the manual shows.
 
-Names are looked up by importing, so one that was moved is found if it still resolves.  Signatures come from the
-sources, because functions that mypyc has compiled cannot be inspected.
+Signatures come from the sources, because functions that mypyc has compiled cannot be inspected.
 """
 
 from __future__ import annotations
 
 import ast
+import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import cache
-from importlib import import_module
 from inspect import Parameter
 from pathlib import Path
+from pkgutil import resolve_name
 
-from ..test_tidy import PACKAGES, ROOT
+import argosy
+
+from ..test_tidy import PACKAGES
+from .examples import EXAMPLES, PAGE
 from .signatures import default_of, parameters_of, render
 
-#: Every module of these packages is public.
-PUBLIC_PACKAGES = ("kernel", "metrics", "transport")
-MODULES = ("actors.lock_manager", "actors.machine", "actors.raft_peer", "actors.unit_manager", "argosy")
-#: Public names of other modules: the entry points, and what a client needs beside ``transport``.
+#: What the manual names in its text, and no example imports.
 NAMES = (
-    "actors.operator.command:Command",
-    "cli.context:Context",
-    "cli.context:ContextError",
     "cli.etcd:main",
     "cli.main:main",
+    "kernel.supervision:RestartLimit",
     "runners.boot:main",
+    "transport.client:Client",
+    "transport.client:ClientTimeout",
+    "transport.client:UnreachableError",
+    "transport.errors:RemoteError",
 )
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
-_ABSENT = object()
+_CODE = " ".join([*(example.source for example in EXAMPLES), *re.findall(r"`([^`\n]+)`", PAGE)])
+#: The words that the manual writes as code.
+_SHOWN = frozenset(re.findall(r"\w+", _CODE))
 
 
-def collect(recorded: Iterable[str]) -> Iterator[str]:
-    """``recorded``: lines of the inventory, whose names are looked up even if they are defined elsewhere by now."""
-    modules = {*MODULES, *(name for package in PUBLIC_PACKAGES for name in module_names(ROOT, package))}
-    members: dict[str, set[str]] = {name: set() for name in NAMES}  # by MODULE:NAME
-    for line in recorded:
-        kind, path = line.split()[:2]
-        if kind == "module":
-            modules.add(path)
-        else:
-            module, _, dotted = path.partition(":")
-            name, *member = dotted.split(".")
-            members.setdefault(f"{module}:{name}", set()).update(member)
-    for module in filter(is_importable, modules):
-        yield f"module {module}"
-        for name in (*_definitions_of(module), *vars(sys.modules[module]).get("__all__", ())):
-            if _is_public(name) and name != "logger":
-                members.setdefault(f"{module}:{name}", set())
-    public = {sys.modules[module].__name__ for module in filter(is_importable, modules)}  # also if they have moved
-    for path, of_path in members.items():
-        yield from _describe(path, of_path, public)
-
-
-def module_names(root: Path, package: str) -> list[str]:
-    """The names of a package and of all modules in it."""
-    files = (path.relative_to(root).with_suffix("") for path in (root / package).rglob("*.py"))
-    public = (path for path in files if path.name == "__init__" or _is_public(path.name))
-    return sorted(".".join(path.parts).removesuffix(".__init__") for path in public)
-
-
-def is_importable(module: str) -> bool:
-    """Import a module; False if there is none of this name."""
-    try:
-        import_module(module)
-    except ModuleNotFoundError as error:
-        if not f"{module}.".startswith(f"{error.name}."):
-            raise  # it exists, and lacks something that it imports
-        return False
-    return True
-
-
-def _is_public(name: str) -> bool:
-    return not name.startswith("_") or (name.endswith("__") and name not in ("__all__", "__init__", "__slots__"))
-
-
-def _describe(path: str, recorded: set[str], public_modules: set[str]) -> Iterator[str]:
-    module, _, name = path.partition(":")
-    value = getattr(sys.modules[module], name, _ABSENT) if is_importable(module) else _ABSENT
-    if value is _ABSENT or type(value).__name__ == "TypeVar":
-        return
-    node = _definitions_of(module).get(name)
-    if not isinstance(node, (*_FUNCTIONS, ast.ClassDef)):
+def collect() -> Iterator[str]:
+    for path in (*NAMES, *imported_by_examples(), *(f"argosy:{name}" for name in argosy.__all__)):
+        value = resolve_name(path)
         node = _definition(value)
-    if isinstance(node, _FUNCTIONS):
-        yield f"python {path} {_function(node, is_member=False)}"
-    elif isinstance(node, ast.ClassDef) and isinstance(value, type):
-        yield from _class(path, value, recorded, public_modules)
-    else:
-        yield f"python {path} value"
-
-
-def _class(path: str, cls: type, recorded: set[str], public_modules: set[str]) -> Iterator[str]:
-    """Members of a public base class are listed there, and not again."""
-    bases = [(base, node) for base in reversed(cls.__mro__) if isinstance(node := _definition(base), ast.ClassDef)]
-    members: dict[str, ast.AST] = {}
-    listed = set(recorded)
-    for base, node in bases:
-        own = _definitions(node.body)
-        members = _assigned_attributes(node) | members | own
-        if base is cls or base.__module__ not in public_modules or not _is_public(base.__name__):
-            listed.update(filter(_is_public, {*own, *_assigned_attributes(node)}))
+        if isinstance(node, _FUNCTIONS):
+            yield f"python {path} {_function(node, is_member=False)}"
+        elif isinstance(node, ast.ClassDef):
+            yield from _class(path, value)
         else:
-            yield f"python {path} extends {base.__name__}"
-    yield f"python {path} class {_constructor(members, [node for _, node in bases])}".rstrip()
-    for name in listed & members.keys():
-        member = members[name]
-        if isinstance(member, ast.Assign) and isinstance(member.value, ast.Name):  # old_name = new_name
-            member = members.get(member.value.id, member)
-        is_method = isinstance(member, _FUNCTIONS) and not any("property" in one for one in _decorators(member))
-        yield f"python {path}.{name} {_function(member, is_member=True) if is_method else 'attribute'}"
+            yield f"python {path} value"
+
+
+def imported_by_examples() -> set[str]:
+    return {
+        f"{node.module}:{alias.name}"
+        for example in EXAMPLES
+        for node in ast.walk(ast.parse(example.source))
+        if isinstance(node, ast.ImportFrom) and str(node.module).partition(".")[0] in PACKAGES
+        for alias in node.names
+    }
+
+
+def _is_public(path: str, member: str) -> bool:
+    if member.startswith("_"):
+        return path.startswith("argosy:") and member.endswith("__") and member not in ("__init__", "__slots__")
+    return path.startswith("argosy:") or member in _SHOWN
+
+
+def _class(path: str, cls: type) -> Iterator[str]:
+    nodes = [node for base in reversed(cls.__mro__) if isinstance(node := _definition(base), ast.ClassDef)]
+    members: dict[str, ast.AST] = {}
+    for node in nodes:
+        members = _assigned_attributes(node) | members | _definitions(node.body)
+    yield f"python {path} class {_constructor(members, nodes)}".rstrip()
+    if issubclass(cls, Exception):
+        yield from (f"python {path} extends {base.__name__}" for base in cls.__bases__ if base.__name__ in _SHOWN)
+    for name, member in members.items():
+        if _is_public(path, name):
+            is_method = isinstance(member, _FUNCTIONS) and not any("property" in one for one in _decorators(member))
+            yield f"python {path}.{name} {_function(member, is_member=True) if is_method else 'attribute'}"
 
 
 def _function(node: ast.FunctionDef | ast.AsyncFunctionDef, is_member: bool) -> str:

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import ast
 from pathlib import Path
 
 import pytest
 
-from ..test_tidy import PACKAGES
-from . import inventory
 from .examples import EXAMPLES, PAGE, Example
 
 
@@ -19,14 +16,3 @@ def test_every_block_of_python_is_an_example() -> None:
 @pytest.mark.parametrize("example", [one for one in EXAMPLES if not one.needs_cluster], ids=lambda one: one.name)
 def test_an_example_prints_what_the_page_shows(example: Example, tmp_path: Path) -> None:
     assert example.run(tmp_path) == example.output
-
-
-def test_examples_import_only_public_names() -> None:
-    imported = {
-        f"{node.module}:{alias.name}"
-        for example in EXAMPLES
-        for node in ast.walk(ast.parse(example.source))
-        if isinstance(node, ast.ImportFrom) and str(node.module).partition(".")[0] in PACKAGES
-        for alias in node.names
-    }
-    assert imported - {line.split()[1] for line in inventory.read()} == set()

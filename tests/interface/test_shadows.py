@@ -1,6 +1,7 @@
 """A user's modules may have the names of Argosy's packages."""
 
 import os
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -12,7 +13,6 @@ from argosy._packages import PACKAGES
 from cli.demo import update
 from runners.os_image import payload
 
-from ..previous import unpack_previous, version_of
 from ..test_tidy import ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -44,7 +44,11 @@ def test_every_package_is_shipped_and_checked() -> None:
 
 
 def test_a_whole_release_in_the_path_is_run(tmp_path: Path) -> None:
-    """Tests of upgrades rely on this."""
-    variables = {**os.environ, "PYTHONPATH": str(unpack_previous(tmp_path))}
+    """A launcher relies on this."""
+    for package in ("argosy", *PACKAGES):
+        shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("*.so"))
+    version = tmp_path / "fleet/version.py"
+    version.write_text(version.read_text().replace(f'VERSION = "{PROJECT["project"]["version"]}"', 'VERSION = "9.9.9"'))
+    variables = {**os.environ, "PYTHONPATH": str(tmp_path)}
     printed = subprocess.check_output([sys.executable, "-P", "-m", "argosy", "--version"], env=variables, text=True)
-    assert version_of(tmp_path) in printed
+    assert "9.9.9" in printed

@@ -1,4 +1,4 @@
-"""The verbs that hosts accept, with the declared types of their arguments and answers."""
+"""The verbs of clients, with the declared types of their arguments and answers."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import is_dataclass
 from enum import Enum
 from inspect import Parameter
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
+from typing import Annotated, Any, Literal, TypeAliasType, Union, get_args, get_origin, get_type_hints, is_typeddict
 
 from msgspec import Struct, UnsetType, structs
 
@@ -15,11 +15,18 @@ from actors.operator.table import COMMANDS
 
 from .signatures import COMPUTED, render
 
+#: Only hosts send these, like the verbs that begin with "host.".
+_OF_HOSTS = {
+    *("app.clone-name", "app.clone-tend", "app.evict-preview", "app.lost-images", "app.observe", "app.plan-update"),
+    *("authority.keys", "certificate.server"),
+}
 _SCALARS = {str: "string", int: "integer", float: "number", bool: "boolean", bytes: "bytes"}
 
 
 def collect() -> Iterator[str]:
     for verb, definition in COMMANDS.items():
+        if verb.startswith("host.") or verb in _OF_HOSTS:
+            continue
         for path, kind in _walk("", definition.arguments):
             if _is_subclass(kind, Struct):  # its signature says which keys are required
                 yield f"verb {verb} {path}".rstrip() + f" {_signature(kind)}"
@@ -31,6 +38,7 @@ def collect() -> Iterator[str]:
 
 def _walk(path: str, kind: Any) -> Iterator[tuple[str, Any]]:
     """The objects and scalars of a type, by their paths in jq's syntax; ``*`` stands for any key."""
+    kind = kind.__value__ if isinstance(kind, TypeAliasType) else kind
     origin, arguments = get_origin(kind), get_args(kind)
     if origin in (Union, UnionType, Annotated):
         members = arguments[:1] if origin is Annotated else arguments

@@ -32,8 +32,7 @@ from ..recipients import TOKEN, Webhook, mailbox, webhook
 
 thorough = pytest.mark.thorough("It starts a process for each message; the other tests send them in this one.")
 pytestmark = pytest.mark.filterwarnings(
-    "ignore:Session.login_data:DeprecationWarning",  # in aiosmtpd
-    "ignore:'imghdr':DeprecationWarning",  # in apprise
+    "ignore:Session.login_data:DeprecationWarning"  # in aiosmtpd
 )
 MARKUP = "<!channel> <@U1> @all x@everyone <b>bold</b> [a](http://a.test) ``` &amp; ü\r\nBcc: other@a.test"
 TEAMS = (

@@ -162,6 +162,11 @@ def file(tmp_path: Path) -> str:
     return str(path)
 
 
+def test_a_traceback_is_readable() -> None:
+    said = run(["unit", "list"], True, {})
+    assert "Traceback" in said and "\\x1b" not in said
+
+
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_command_shows_control_characters(command: str, file: str) -> None:
     """Colours are the command's own; everything else is text."""

@@ -43,7 +43,9 @@ def test_a_pipe_gets_a_line_for_each_phase_although_a_host_fails(monkeypatch: py
 
 
 def test_a_terminal_gets_a_bar() -> None:
-    said = run(["volume", "move", "pgdata", "m2"], True, {"volume.start-move": COPYING, "volume.operation": DONE})
+    answers = {"volume.start-move": COPYING, "volume.operation": DONE, "ingress.interruptions": []}
+    said = run(["volume", "move", "pgdata", "m2"], True, answers)
+    assert "Traceback" not in said
     assert "pgdata: copying" in said and "0.0/2.0 MB" in said and "\\x1b" not in said
 
 
