@@ -2,17 +2,8 @@
 
 from __future__ import annotations
 
-import codecs
+import json
 
-#: Byte order marks; UTF-32 comes first, because its little-endian mark begins with that of UTF-16.
-_MARKS = {
-    codecs.BOM_UTF32_LE: "UTF-32LE",
-    codecs.BOM_UTF32_BE: "UTF-32BE",
-    codecs.BOM_UTF16_LE: "UTF-16LE",
-    codecs.BOM_UTF16_BE: "UTF-16BE",
-}
-#: Which of the first four bytes are zero if a text without a mark begins with two ASCII characters.
-_ZEROS: dict[tuple[int, ...], str] = {(1, 3): "UTF-16LE", (0, 2): "UTF-16BE"}
 _REMEDY = "save the file as UTF-8"
 
 
@@ -22,8 +13,10 @@ class TextError(ValueError):
 
 def encoding_of(data: bytes) -> str:
     """The encoding that the first bytes indicate: a form of UTF-16 or UTF-32, or else ``UTF-8``."""
-    marked = [encoding for mark, encoding in _MARKS.items() if data.startswith(mark)]
-    return marked[0] if marked else _ZEROS.get(tuple(at for at, byte in enumerate(data[:4]) if not byte), "UTF-8")
+    encoding = json.detect_encoding(data).upper().removesuffix("-SIG").replace("-LE", "LE").replace("-BE", "BE")
+    if encoding in ("UTF-16", "UTF-32"):  # The name leaves the byte order to the mark; messages tell it.
+        return encoding + ("LE" if data[0] == 0xFF else "BE")
+    return encoding
 
 
 def decode(data: bytes) -> str:

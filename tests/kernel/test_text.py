@@ -15,8 +15,12 @@ TEXT = "[Unit]\nDescription=café 東京\n"
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize(
     ("mark", "encoding"),
-    [(mark, encoding) for mark in ("", "\ufeff") for encoding in ("utf-8", "utf-16-le", "utf-16-be")]
-    + [("\ufeff", "utf-32-le"), ("\ufeff", "utf-32-be"), ("\ufeff\ufeff", "utf-8")],
+    [
+        (mark, encoding)
+        for mark in ("", "\ufeff")
+        for encoding in ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
+    ]
+    + [("\ufeff\ufeff", "utf-8")],
 )
 def test_every_way_of_saving_gives_the_same_text(mark: str, encoding: str, line_end: str) -> None:
     assert decode((mark + TEXT.replace("\n", line_end)).encode(encoding)) == TEXT
