@@ -10,11 +10,10 @@ import tomllib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import tomli_w
+
 #: What a document consists of.
 type Value = bool | int | str | Sequence[Value] | Mapping[str, Value]
-
-#: Keys that need no quotes in TOML.
-_BARE_KEY = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
 
 
 def load_toml(text: str) -> dict[str, Any]:
@@ -30,12 +29,9 @@ def load_toml(text: str) -> dict[str, Any]:
 
 
 def dump_toml(document: Mapping[str, Value]) -> str:
-    """A TOML document.  Mappings at the top level become tables, which follow the other keys."""
-    tables = {name: value for name, value in document.items() if isinstance(value, Mapping)}
-    lines = [_toml_pair(key, value) for key, value in document.items() if key not in tables]
-    for name, table in tables.items():
-        lines += ["", f"[{_key(name)}]", *(_toml_pair(key, value) for key, value in table.items())]
-    return "".join(f"{line}\n" for line in lines)
+    """A TOML document, with lines of text as they are."""
+    has_returns = "\\r" in repr(document)  # A string of several lines would lose them.
+    return tomli_w.dumps(document, multiline_strings=not has_returns)
 
 
 def dump_yaml(document: Mapping[str, Value]) -> str:
@@ -57,30 +53,7 @@ def _builtin(value: Sequence[Value] | Mapping[str, Value]) -> Value:
     return dict(value) if isinstance(value, Mapping) else list(value)
 
 
-def _toml_pair(key: str, value: Value) -> str:
-    if isinstance(value, str) and _is_block(value) and '"' not in value and "\\" not in value:
-        return f'{_key(key)} = """\n{value}"""'
-    return f"{_key(key)} = {_inline(value)}"
-
-
 def _is_block(text: str) -> bool:
     """Whether a string consists of whole lines that can be written as they are."""
     has_plain_ends = text.endswith("\n") and not text.endswith("\n\n") and not text[0].isspace()
     return has_plain_ends and text.replace("\n", "").isprintable()
-
-
-def _inline(value: Value) -> str:
-    """A value of TOML on one line."""
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    if isinstance(value, int):
-        return str(value)
-    if isinstance(value, str):
-        return '"' + "".join(c if c.isprintable() and c not in '"\\' else f"\\U{ord(c):08x}" for c in value) + '"'
-    if isinstance(value, Mapping):
-        return "{" + ", ".join(_key(key) + " = " + _inline(item) for key, item in value.items()) + "}"
-    return "[" + ", ".join(_inline(item) for item in value) + "]"
-
-
-def _key(key: str) -> str:
-    return key if _BARE_KEY.fullmatch(key) else _inline(key)

@@ -126,4 +126,4 @@ def user_data(invitation: Invitation, install: list[Command], ssh_keys: Sequence
 
 def _stripped(text: str) -> str:
     """The text with Unix line ends, and without white space around its lines."""
-    return "".join(f"{line.strip()}\n" for line in text.strip().splitlines())
+    return "".join(f"{line.strip()}\n" for line in re.split(r"\r\n?|\n", text.strip()))

@@ -21,6 +21,7 @@ _VALUES = st.recursive(
 
 @settings(max_examples=40, deadline=None)
 @given(st.dictionaries(_STRINGS, _VALUES, min_size=1, max_size=3))
+@example({"pem": "A\r\nB\r\n", "t": {"quotes": '"""\n\x1b\\\n'}})
 @example({"no": {"On": "\x7f\x85\u2028🚢", "1": True}, "a.b": [{"text": "a\n\n  b \n \n", "list": [[], {}]}]})
 def test_a_document_is_read_as_it_was_written(document: dict[str, Value]) -> None:
     assert tomllib.loads(dump_toml(document)) == document
