@@ -8,17 +8,15 @@ from __future__ import annotations
 import json
 import ssl
 from base64 import b64encode
-from email.message import Message
 from http import HTTPStatus
-from http.client import HTTPException
 from pathlib import Path
-from typing import NamedTuple
-from urllib import request
 from urllib.parse import urlencode, urlsplit
+from urllib.request import parse_http_list
 
 from fleet.unitfile.secrets import DEFAULT_REGISTRY
 from kernel.host_port import host_of, is_loopback
 from kernel.tls_trust import client_context
+from runners.http_client import Answer, environment_proxy, fetch
 
 #: Seconds to wait for a connection, and for each part of an answer.
 WAIT_S = 10.0
@@ -38,19 +36,13 @@ class LoginUnchecked(Exception):
     """The registry could not be asked, or its answer decides nothing; the text says why."""
 
 
-class _Response(NamedTuple):
-    status: int
-    headers: Message
-    body: bytes
-
-
 def check_login(registry: str, username: str, password: str) -> None:
     """Return if a registry accepts a login; raises :class:`LoginRejected` or :class:`LoginUnchecked`."""
     url, first = _probe(registry)
     if first.status != HTTPStatus.UNAUTHORIZED:
         is_open = first.status == HTTPStatus.OK
         raise LoginUnchecked("it does not ask for one" if is_open else f"{url} answers with status {first.status}")
-    challenges = dict(map(_challenge, first.headers.get_all("WWW-Authenticate", [])))
+    challenges = dict(map(_challenge, first.headers.getlist("WWW-Authenticate")))
     authorization = "Basic " + b64encode(f"{username}:{password}".encode()).decode()
     if "bearer" in challenges:
         authorization = "Bearer " + _token(registry, challenges["bearer"], username, authorization)
@@ -59,7 +51,7 @@ def check_login(registry: str, username: str, password: str) -> None:
     _authenticated(registry, url, authorization)
 
 
-def _probe(registry: str) -> tuple[str, _Response]:
+def _probe(registry: str) -> tuple[str, Answer]:
     """The URL of the API, and its answer without a login.  Like the engine, this accepts plain HTTP on loopback."""
     host = _DOCKER_HUB if registry == DEFAULT_REGISTRY else registry
     try:
@@ -73,7 +65,7 @@ def _probe(registry: str) -> tuple[str, _Response]:
 def _challenge(header: str) -> tuple[str, dict[str, str]]:
     """The scheme and parameters of a ``WWW-Authenticate`` header."""
     scheme, _, rest = header.strip().partition(" ")
-    pairs = (item.partition("=") for item in request.parse_http_list(rest))
+    pairs = (item.partition("=") for item in parse_http_list(rest))
     return scheme.lower(), {key.strip().lower(): value.strip().strip('"') for key, _, value in pairs}
 
 
@@ -101,7 +93,7 @@ def _token(registry: str, challenge: dict[str, str], username: str, authorizatio
     return token
 
 
-def _authenticated(registry: str, url: str, authorization: str) -> _Response:
+def _authenticated(registry: str, url: str, authorization: str) -> Answer:
     """The answer to a request with credentials, if it accepts them."""
     response = _get(registry, url, authorization)
     if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
@@ -111,19 +103,16 @@ def _authenticated(registry: str, url: str, authorization: str) -> _Response:
     return response
 
 
-def _get(registry: str, url: str, authorization: str = "") -> _Response:
+def _get(registry: str, url: str, authorization: str = "") -> Answer:
     """One request.  Redirects are not followed: they could take the credentials elsewhere."""
     try:
         is_local = is_loopback(urlsplit(url).hostname or "")
-        opener = request.OpenerDirector()
-        opener.add_handler(request.ProxyHandler({} if is_local else None))
-        opener.add_handler(request.HTTPHandler())
-        opener.add_handler(request.HTTPSHandler(context=_tls(registry, is_local)))
         headers = {"Authorization": authorization} if authorization else {}
-        with opener.open(request.Request(url, headers=headers), timeout=WAIT_S) as response:  # noqa: S310 - HTTP(S) only
-            return _Response(response.status, response.headers, response.read(BODY_BYTES_MAX))
-    except (OSError, HTTPException, ValueError) as error:
-        raise LoginUnchecked(f"{url} cannot be reached from here: {getattr(error, 'reason', error)}") from None
+        proxy = "" if is_local else environment_proxy(url)
+        tls = _tls(registry, is_local)
+        return fetch(url, seconds=WAIT_S, bytes_max=BODY_BYTES_MAX, headers=headers, proxy=proxy, tls=tls)
+    except (OSError, ValueError) as error:
+        raise LoginUnchecked(f"{url} cannot be reached from here: {error}") from None
 
 
 def _tls(registry: str, is_local: bool) -> ssl.SSLContext:

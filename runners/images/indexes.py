@@ -30,6 +30,8 @@ from fleet.unitfile.secrets import DEFAULT_REGISTRY, registry_of
 from kernel.errors import Failed
 from kernel.tls_trust import client_context
 
+from ..http_client import Answer, SlowAnswer, fetch
+
 logger = logging.getLogger("argosy.images")
 
 #: Seconds for one connection or one read.
@@ -94,13 +96,6 @@ class _Source(NamedTuple):
     is_insecure: bool = False
 
 
-class _Answer(NamedTuple):
-    status: int
-    challenge: str
-    body: bytes
-    location: str = ""  # of a redirect
-
-
 def platforms_of(image: str, login: Login | None, settings: EngineSettings) -> dict[str, str]:
     """See :meth:`fleet.images.port.EngineImages.platforms`."""
     repository, _, digest = names.split(image)
@@ -116,10 +111,10 @@ def platforms_of(image: str, login: Login | None, settings: EngineSettings) -> d
             answer = _Client(source, settings, deadline).manifest(path, digest)
             if answer.status == HTTPStatus.OK:
                 return _platforms_in(answer.body, digest)
-        except urllib3.exceptions.ReadTimeoutError:  # it has accepted the connection, so it is merely slow
+        except SlowAnswer:
             busy = "does not answer in time"
             continue
-        except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
+        except (OSError, ValueError) as error:
             problem = type(error).__name__  # its text may quote a proxy's password
             continue
         problem = f"status {answer.status}"
@@ -181,7 +176,7 @@ class _Client:
         self._settings = settings
         self._deadline = deadline
 
-    def manifest(self, path: str, digest: str) -> _Answer:
+    def manifest(self, path: str, digest: str) -> Answer:
         """Request a manifest, and follow its redirects.  Another server never gets the login or a token for it."""
         url = f"{self._source.url}/v2/{path}/manifests/{digest}"
         answer = self._logged_in(url, path)
@@ -197,13 +192,13 @@ class _Client:
             answer = _Client(source, self._settings, self._deadline)._logged_in(url, path)
         return answer
 
-    def _logged_in(self, url: str, path: str) -> _Answer:
+    def _logged_in(self, url: str, path: str) -> Answer:
         """Request a manifest, and log in if the server demands it."""
         headers = {"accept": ", ".join(_MANIFEST_TYPES)}
         answer = self._get(url, headers)
         if answer.status != HTTPStatus.UNAUTHORIZED:
             return answer
-        scheme, _, parameters = answer.challenge.partition(" ")
+        scheme, _, parameters = answer.headers.get("www-authenticate", "").partition(" ")
         if scheme.lower() != "bearer":
             return self._get(url, headers | self._login())
         answer = self._token(parse_keqv_list(parse_http_list(parameters)), path)
@@ -212,7 +207,7 @@ class _Client:
         token = msgspec.json.decode(answer.body, type=_Token)
         return self._get(url, headers | {"authorization": f"Bearer {token.token or token.access_token}"})
 
-    def _token(self, challenge: dict[str, str], path: str) -> _Answer:
+    def _token(self, challenge: dict[str, str], path: str) -> Answer:
         realm = challenge.get("realm", "")
         if urlsplit(realm).scheme not in ("https", urlsplit(self._source.url).scheme):
             raise ValueError("a registry with TLS names a token service without it")
@@ -224,35 +219,23 @@ class _Client:
             return {}
         return urllib3.make_headers(basic_auth=f"{login['username']}:{login['password']}", basic_auth_encoding="utf-8")
 
-    def _get(self, url: str, headers: dict[str, str]) -> _Answer:
-        self._check_time()
-        with self._pool(url) as pool:
-            response = pool.request("GET", url, headers=headers, timeout=_STEP_S, retries=False, preload_content=False)
-            body = b""
-            with response:
-                while len(body) <= _BYTES_MAX and (data := response.read1(64 * 1024)):
-                    body += data
-                    self._check_time()
-            challenge = response.headers.get("www-authenticate", "")
-            return _Answer(response.status, challenge, body, response.get_redirect_location() or "")
-
-    def _check_time(self) -> None:
+    def _get(self, url: str, headers: dict[str, str]) -> Answer:
         if time.monotonic() > self._deadline:
             raise TimeoutError
+        tls = self._tls() if urlsplit(url).scheme == "https" else None
+        proxy = self._proxy(url)
+        return fetch(
+            url, seconds=_STEP_S, bytes_max=_BYTES_MAX, headers=headers, proxy=proxy, tls=tls, deadline=self._deadline
+        )
 
-    def _pool(self, url: str) -> urllib3.PoolManager:
+    def _proxy(self, url: str) -> str:
         target = urlsplit(url)
         settings = self._settings
-        context = self._tls() if target.scheme == "https" else None
         proxy = settings.https_proxy if target.scheme == "https" else settings.http_proxy
         is_exempt = _is_loopback(target.hostname or "") or proxy_bypass_environment(
             target.netloc, {"no": settings.no_proxy}
         )
-        if proxy and not is_exempt:
-            return urllib3.ProxyManager(proxy if "://" in proxy else f"http://{proxy}", ssl_context=context)
-        if self._source.is_insecure:
-            return urllib3.PoolManager(ssl_context=context, cert_reqs=ssl.CERT_NONE)
-        return urllib3.PoolManager(ssl_context=context)
+        return "" if is_exempt else proxy
 
     def _tls(self) -> ssl.SSLContext:
         """The system's authorities, and the files that the engine has for this registry."""

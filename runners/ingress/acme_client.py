@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
-from typing import Any
 
 import requests
+import requests.certs
 from acme import challenges, errors, messages
 from acme.client import ClientNetwork, ClientV2
 from cryptography.x509 import load_pem_x509_certificates
@@ -24,7 +24,6 @@ from josepy.interfaces import JSONDeSerializable
 from josepy.json_util import encode_b64jose, field
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
-from requests.adapters import HTTPAdapter
 
 from fleet.ingress.certificates import BUNDLE_BYTES_MAX, Source
 from fleet.ingress.issuer import Account, AcmeError, Issued, Pending, Window
@@ -32,6 +31,7 @@ from fleet.ingress.records import IngressConfig
 from fleet.version import VERSION
 from kernel.tls_trust import client_context
 
+from ..http_client import ContextAdapter
 from . import lego, x509
 
 #: Seconds that the server has for each request.
@@ -57,20 +57,6 @@ class _NewOrder(messages.NewOrder):
     """With the field of RFC 9773 by which a renewal is exempt from rate limits."""
 
     replaces: str | None = field("replaces", omitempty=True)
-
-
-class _Adapter(HTTPAdapter):
-    """Verifies the server with a given context, also through a proxy."""
-
-    def __init__(self, context: ssl.SSLContext) -> None:
-        self._context = context
-        super().__init__()
-
-    def init_poolmanager(self, *args: Any, **kwargs: Any) -> None:
-        super().init_poolmanager(*args, **kwargs, ssl_context=self._context)
-
-    def proxy_manager_for(self, proxy: str, **kwargs: Any) -> Any:
-        return super().proxy_manager_for(proxy, **kwargs, ssl_context=self._context)
 
 
 class _Network(ClientNetwork):
@@ -201,15 +187,18 @@ def _connected(config: IngressConfig, key: bytes | None) -> Iterator[ClientV2]:
     net = _Network(jwk, alg=ES256, user_agent=f"argosy/{VERSION}", timeout=REQUEST_S)
     with ExitStack() as stack:
         stack.enter_context(closing(net.session))
+        net.session.auth = lambda same: same  # or requests would send the passwords in ~/.netrc
         trusted = ssl.get_default_verify_paths().cafile
         if config.acme_authority:
             file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix="argosy-acme-", suffix=".pem"))
             print(config.acme_authority, file=file, flush=True)
             trusted = file.name
-        net.verify_ssl = trusted or True  # type: ignore[assignment]  # it is passed to requests, which takes a path
         has_directory = False
         try:
-            net.session.mount("https://", _Adapter(client_context(trusted)))
+            context = client_context(trusted)
+            if trusted is None:  # The system has no file of authorities.
+                context.load_verify_locations(requests.certs.where())
+            net.session.mount("https://", ContextAdapter(context))
             client = ClientV2(ClientV2.get_directory(config.acme, net), net)
             has_directory = bool(client.directory["newOrder"])
             yield client

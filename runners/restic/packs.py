@@ -10,10 +10,8 @@ import hmac
 import re
 from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
-from http.client import HTTPException
 from pathlib import Path
 from urllib.parse import quote, urlsplit
-from urllib.request import HTTPHandler, HTTPSHandler, OpenerDirector, ProxyHandler, Request
 
 import msgspec
 
@@ -64,7 +62,7 @@ def replace(restic: Restic, pack: str, blobs: list[Blob]) -> None:
             files.write(_path_of(hashlib.sha256(new).hexdigest()), new)
         files.write(f"{FOLDER}/{pack}", damaged)
         files.delete(old)
-    except (OSError, HTTPException, ValueError) as error:
+    except (OSError, ValueError) as error:
         raise VolumeError(f"the file {old} could not be replaced: {error}") from None
 
 
@@ -114,33 +112,34 @@ class _Bucket:
         self._request("DELETE", name)
 
     def _request(self, method: str, name: str, data: bytes = b"", may_redirect: bool = True) -> bytes:
+        from ..http_client import fetch
+
         path = quote(f"{self._root}/{name}")
         url = f"{self._scheme}://{self._host}{path}"
         headers = self._signed(method, path, data) | {"content-type": "application/octet-stream"}
-        request = Request(url, data or None, headers, method=method)  # noqa: S310 - the scheme is HTTP or HTTPS
-        with self._opener().open(request, timeout=_REQUEST_S) as response:
-            answer = response.read(_PACK_BYTES_MAX)
-            if response.length:
-                raise OSError("the server's answer is incomplete")
+        proxy = proxy_in(self._environment, self._scheme, self._host)  # restic's way to the server
+        response = fetch(
+            url,
+            seconds=_REQUEST_S,
+            bytes_max=_PACK_BYTES_MAX + 1,
+            method=method,
+            headers=headers,
+            body=data,
+            proxy=proxy,
+        )
+        if len(response.body) > _PACK_BYTES_MAX:
+            raise OSError("the server's answer is incomplete")
         if response.status < 300:
-            return bytes(answer)
-        body = answer.decode(errors="replace")
+            return response.body
+        body = response.body.decode(errors="replace")
         named = re.search(r"<Region>([\w-]+)<", body)
-        region = response.getheader("x-amz-bucket-region") or (named[1] if named else "")
+        region = response.headers.get("x-amz-bucket-region") or (named[1] if named else "")
         if not may_redirect or not re.fullmatch(r"[\w-]+", region) or region == self._region:
             code = re.search(r"<Code>(\w+)<", body)
             raise OSError(f"the server answered {response.status} {code[1] if code else response.reason}")
         self._region = region
         self._host = f"s3.{region}.amazonaws.com" if self._host == "s3.amazonaws.com" else self._host
         return self._request(method, name, data, may_redirect=False)
-
-    def _opener(self) -> OpenerDirector:
-        """Return a client that takes restic's way to the server, and leaves errors and redirections to its caller."""
-        proxy = proxy_in(self._environment, self._scheme, self._host)
-        opener = OpenerDirector()
-        for handler in (ProxyHandler({self._scheme: proxy} if proxy else {}), HTTPHandler(), HTTPSHandler()):
-            opener.add_handler(handler)
-        return opener
 
     def _signed(self, method: str, path: str, data: bytes) -> dict[str, str]:
         now = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")

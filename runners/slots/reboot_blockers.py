@@ -8,12 +8,9 @@ from __future__ import annotations
 import json
 import os
 import struct
-import urllib.error
-import urllib.parse
-import urllib.request
+from http import HTTPStatus
 from pathlib import Path
-
-from kernel.tls_trust import client_context
+from urllib.parse import urlencode, urljoin
 
 #: Where login programs and systemd-logind record sessions.
 UTMP = Path("/run/utmp")
@@ -24,6 +21,7 @@ _USER_PROCESS = 7
 #: Bytes of an answer that are read, and characters of it that are shown.
 ANSWER_BYTES_MAX = 1024 * 1024
 SHOWN = 100
+_REDIRECTS_MAX = 10
 
 
 def logged_in(utmp: Path = UTMP, sessions: Path = SESSIONS) -> list[str]:
@@ -64,13 +62,17 @@ def query(server: str, expression: str, seconds: float) -> str:
 
     Raises ``OSError`` and ``ValueError`` if there is no answer.
     """
-    url = f"{server.rstrip('/')}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
-    try:
-        with urllib.request.urlopen(url, timeout=seconds, context=client_context()) as response:  # noqa: S310 - the scheme is checked by the policy
-            answer = json.loads(response.read(ANSWER_BYTES_MAX + 1)[: ANSWER_BYTES_MAX + 1])
-    except urllib.error.HTTPError as error:
-        error.close()
-        raise ValueError(f"{server} answers HTTP {error.code} to {expression!r}") from None
+    from ..http_client import environment_proxy, fetch
+
+    url = f"{server.rstrip('/')}/api/v1/query?{urlencode({'query': expression})}"
+    for _ in range(_REDIRECTS_MAX + 1):
+        response = fetch(url, seconds=seconds, bytes_max=ANSWER_BYTES_MAX, proxy=environment_proxy(url))
+        if not response.location:
+            break
+        url = urljoin(url, response.location)
+    if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+        raise ValueError(f"{server} answers HTTP {response.status} to {expression!r}")
+    answer = json.loads(response.body)
     if not isinstance(answer, dict) or answer.get("status") != "success":
         raise ValueError(f"{server} is not a Prometheus server, or cannot evaluate {expression!r}")
     data = answer["data"]

@@ -5,17 +5,19 @@ from __future__ import annotations
 from http import HTTPStatus
 
 import msgspec
-import urllib3
 from msgspec import Struct
 
 from fleet.steering.ports import REQUEST_S, Account, Assignment, Obstacle, RateLimited, Server, SteeringError
 from fleet.version import VERSION
 
+from ..http_client import fetch
 from .clouds import PAGES_MAX, Cloud, rejected_token, unknown_address
 
 _NAME = "DigitalOcean"
 _ENDPOINT = "https://api.digitalocean.com/v2"
 _PAGE_SIZE = 200
+#: A Droplet takes a few kilobytes of a page.
+_BYTES_MAX = 16 * 2**20
 
 
 class _Region(Struct):
@@ -70,7 +72,11 @@ class DigitalOcean(Cloud):
     def __init__(self, account: Account) -> None:
         (self._address,) = account.election.addresses
         self._endpoint = account.election.endpoint or _ENDPOINT
-        self._headers = {"Authorization": f"Bearer {account.token}", "User-Agent": f"argosy/{VERSION}"}
+        self._headers = {
+            "Authorization": f"Bearer {account.token}",
+            "User-Agent": f"argosy/{VERSION}",
+            "Content-Type": "application/json",
+        }
 
     def assignments(self) -> list[Assignment]:
         missing = unknown_address(_NAME, self._address)
@@ -100,11 +106,13 @@ class DigitalOcean(Cloud):
         return status == "completed"
 
     def _request[T](self, path: str, answer: type[T], body: object = None, if_missing: Exception | None = None) -> T:
-        method = "GET" if body is None else "POST"
+        method, data = ("GET", b"") if body is None else ("POST", msgspec.json.encode(body))
+        url = self._endpoint + path
         try:
-            with urllib3.PoolManager(retries=False, timeout=REQUEST_S) as pool:
-                response = pool.request(method, self._endpoint + path, json=body, headers=self._headers)
-        except urllib3.exceptions.HTTPError as error:
+            response = fetch(
+                url, seconds=REQUEST_S, bytes_max=_BYTES_MAX, method=method, headers=self._headers, body=data
+            )
+        except OSError as error:
             raise SteeringError(Obstacle.UNAVAILABLE, f"{_NAME} does not answer ({type(error).__name__})") from None
         if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
             raise rejected_token(_NAME)
@@ -116,4 +124,4 @@ class DigitalOcean(Cloud):
             is_refused = response.status in (HTTPStatus.NOT_FOUND, HTTPStatus.UNPROCESSABLE_ENTITY)
             cause = Obstacle.REFUSED if is_refused else Obstacle.UNAVAILABLE
             raise SteeringError(cause, f"{_NAME} answers with status {response.status}")
-        return msgspec.json.decode(response.data, type=answer)
+        return msgspec.json.decode(response.body, type=answer)
