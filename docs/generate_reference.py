@@ -38,7 +38,7 @@ from fleet.unitfile import keys, native, timer
 from fleet.unitfile.container import companion_keys, pods
 from fleet.unitfile.container import keys as container_keys
 from fleet.unitfile.container.private_keys import PRIVATE_KEYS_MAX
-from fleet.version import FEATURES
+from fleet.version import FEATURES, VERSION
 from host import config
 from metrics.catalogue import CATALOGUE
 from runners.resolver.forwarding import FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX
@@ -325,15 +325,17 @@ def problems() -> Iterator[str]:
 
 
 def features() -> Iterator[str]:
-    """What each version has added that needs more than one machine, the newest first."""
+    """What this version has added that needs more than one machine."""
     yield (
-        "During [an upgrade](../guides/upgrading.md), a feature stays off until these machines have its version.\n"
-        "Machines that are off count, too. A command that needs the feature names the machines to upgrade."
+        "A release shares a cluster with the one before it. During [an upgrade](../guides/upgrading.md), a feature\n"
+        "stays off until the machines that it needs have the new version. Machines that are off count, too.\n"
+        "A command that needs the feature names the machines to upgrade."
     )
-    grouped: dict[tuple[str, str], list[str]] = {}
-    for feature in reversed(FEATURES):
-        grouped.setdefault((str(feature), feature.scope.value), []).append(feature.what)
-    yield table(("version", "needed on", "features"), [(*need, "; ".join(names)) for need, names in grouped.items()])
+    if not FEATURES:
+        yield f"Argosy {VERSION} has no such feature."
+        return
+    rows = [(feature.what, str(feature), feature.scope.value) for feature in FEATURES]
+    yield table(("feature", "version", "needed on"), rows)
 
 
 def operations() -> Iterator[str]:

@@ -55,7 +55,7 @@ class Comparison:
 
     def _has_same_hash(self, answer: Any) -> bool | None:
         """Whether a voter's hash is this peer's at the same revision; None if that is unknown."""
-        if type(answer) is not list or len(answer) not in (2, 3) or not all(type(n) is int for n in answer):
+        if type(answer) is not list or len(answer) != 3 or not all(type(n) is int for n in answer):
             return None
         revision, digest = answer[:2]
         mine = self._replica.store.digest_at(revision)

@@ -168,10 +168,7 @@ class Save:
 @wire(26)
 @dataclass(frozen=True, slots=True)
 class StateHash:
-    """Ask another peer: ``[revision, rolling hash, log time in ms]``; 0 if it does not know the time.
-
-    Earlier versions answer without the time.
-    """
+    """Ask another peer: ``[revision, rolling hash, log time in ms]``; 0 if it does not know the time."""
 
 
 @wire(27)

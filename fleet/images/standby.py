@@ -79,7 +79,7 @@ class Standby:
     _checked_at: dict[str, float] = field(default_factory=dict)
     #: The machines that are not asked again before ``_retry_at``.
     _failed: set[str] = field(default_factory=set)
-    #: The agents to which an older voter gives the login only with the unit, so that nothing can wait for their pull.
+    #: The agents that get the login only with the unit, so that nothing can wait for their pull.
     _excused: set[str] = field(default_factory=set)
     _retry_at: float = math.inf
     _delays: int = 0

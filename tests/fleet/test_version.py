@@ -2,24 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import tomllib
 
 import pytest
 
 from fleet.records import MachineRecord
-from fleet.version import (
-    FEATURES,
-    REPLICATES_STORAGE,
-    VERSION,
-    Feature,
-    Scope,
-    is_older,
-    lacking,
-    older_voters,
-    require,
-    sort_key,
-)
+from fleet.version import FEATURES, VERSION, Feature, Scope, is_older, lacking, require, sort_key
 from kernel.errors import Failed
 
 from ..test_tidy import ROOT
@@ -33,19 +21,6 @@ def test_versions_are_compared_by_numbers() -> None:
 
 def test_versions_and_names_of_releases_are_sorted_by_numbers() -> None:
     assert sorted(["1.0", "0.10.0", "nightly", "0.9.0", ""], key=sort_key) == ["", "nightly", "0.9.0", "0.10.0", "1.0"]
-
-
-def test_older_voters_are_found() -> None:
-    """The version before 0.2.0 did not write its number into the record."""
-    records = [
-        json.dumps(record).encode()
-        for record in (
-            {"name": "new", "role": "voter", "argosy": "0.2.0"},
-            {"name": "old", "role": "voter"},
-            {"name": "agent", "role": "agent"},
-        )
-    ]
-    assert older_voters(records, "0.2.0") == ["old"]
 
 
 def test_the_package_has_the_version_that_hosts_report() -> None:
@@ -69,6 +44,8 @@ def test_a_feature_waits_for_the_machines_in_its_scope(scope: Scope, names: str)
 
 def test_a_refusal_names_the_first_machines_and_this_version_has_every_feature() -> None:
     with pytest.raises(Failed, match=r"storage needs Argosy 0.4.0 on every machine; upgrade a00, .*a09 and 2 more"):
-        require(REPLICATES_STORAGE, [machine(f"a{number:02}", "agent", "0.3.0") for number in range(12)])
-    assert REPLICATES_STORAGE in FEATURES
+        require(
+            Feature("0.4.0", Scope.ALL, "paper storage"),
+            [machine(f"a{number:02}", "agent", "0.3.0") for number in range(12)],
+        )
     assert not any(lacking(feature, [machine("m1", "voter", VERSION)], ["m1"]) for feature in FEATURES)

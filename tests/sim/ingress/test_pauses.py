@@ -12,7 +12,6 @@ from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES
 from fleet.ingress.proxy import HOLD_S
 from fleet.ingress.records import CONFIRMATIONS
 from fleet.records import ENDPOINTS, EndpointRecord
-from fleet.version import Feature, Scope
 from kernel.sim import Faults, World
 from runners.sim.processes import SimProcesses
 
@@ -227,7 +226,7 @@ def test_a_known_database_pauses_its_application_if_no_route_names_it(world, mon
     site.await_resumption(pauses.UNCHECKED_START_S)
 
 
-@pytest.mark.parametrize("case", ["second instance", "no dependency", "dispensable", "earlier version"])
+@pytest.mark.parametrize("case", ["second instance", "no dependency", "dispensable"])
 def test_other_moves_pause_nothing(world, monkeypatch, case):
     texts = dict(SHOP)
     if case == "second instance":
@@ -235,10 +234,8 @@ def test_other_moves_pause_nothing(world, monkeypatch, case):
         texts["api"] = texts["api"].replace("shop-db.", "shop-db@.")
     elif case == "no dependency":
         texts["api"] = SERVICE + ON_VOTER
-    elif case == "dispensable":
-        texts["api"] = texts["api"].replace(ON_VOTER, "ServesWithout=shop-db.service\n" + ON_VOTER)
     else:
-        monkeypatch.setattr(pauses, "JUDGES_UPDATES", Feature("99.0.0", Scope.ALL, "a pause"))
+        texts["api"] = texts["api"].replace(ON_VOTER, "ServesWithout=shop-db.service\n" + ON_VOTER)
     site = Site(world, monkeypatch, texts)
     site.drain()
     assert not world.run_until(site.paused, 8)

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.version import Feature, Scope
 from kernel.sim import Faults, World
 
 from ..seeds import few_of
@@ -116,15 +115,20 @@ def test_a_move_back_to_its_machine_leaves_a_volume_there(world: World) -> None:
     assert stage.where("db") == home
 
 
-def test_volumes_are_recorded_when_all_voters_are_upgraded(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_volumes_that_an_old_store_lacks_are_recorded_after_the_upgrade(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Of units that run already, without anything happening to them."""
-    monkeypatch.setattr("actors.leader.scheduling._phases.KEEPS_VOLUMES", Feature("999.0.0", Scope.VOTERS))
+    monkeypatch.setattr("actors.leader.scheduling._phases._record_volume_locations", lambda _: None)
     stage = Stage(world, 1)
     stage.put(db=DATA)
     stage.fleet.do("unit.start", units=["db"])
     world.run(5)
     assert stage.fleet.do("volume.list") == []
     monkeypatch.undo()
+    assert stage.fleet.stop_host(stage.machine("m1"))
+    stage.machine("m1").start()
+    world.run(5)
     stage.wait(lambda: [row["machine"] for row in stage.fleet.do("volume.list")] == [stage.where("db")])
 
 
