@@ -28,6 +28,9 @@ FIRST_SEED := $(shell date +%s)000
 endif
 SEED_RANGE = $(FIRST_SEED):$$(($(FIRST_SEED) + $(SEEDS)))
 INPUTS ?= 100000
+# atheris has no build for Python 3.15, so the guided half of `make fuzz` has an environment of its own.
+GUIDED := .cache/guided
+GUIDED_PYTHON ?= python3.14
 # Options of `python -m bench`, such as --goals or --quick.
 BENCH ?=
 ONCE ?=
@@ -227,10 +230,15 @@ test-images: debian-qemu $(INSTALLED_TEST)
 	$(PYTEST) -m boots $(patsubst %,tests/os/test_%.py,container_image disk install network)
 
 # Garbage for everything that reads what strangers send: so many inputs of Hypothesis and of atheris for each target.
-fuzz: $(INSTALLED_TEST)
-	$(PIP) --no-build-isolation --editable '.[fuzz]'
+fuzz: $(INSTALLED_TEST) $(GUIDED)/.installed
 	$(BIN)/python -m tests.fuzz --inputs $(INPUTS)
-	$(BIN)/python -m tests.fuzz.guided --inputs $(INPUTS)
+	$(GUIDED)/bin/python -m tests.fuzz.guided --inputs $(INPUTS)
+
+$(GUIDED)/.installed: pyproject.toml constraints.txt
+	@command -v $(GUIDED_PYTHON) >/dev/null || { echo "atheris needs $(GUIDED_PYTHON); get it with: uv python install 3.14" >&2; exit 1; }
+	$(GUIDED_PYTHON) -m venv --clear $(GUIDED)
+	$(GUIDED)/bin/python -m pip install -q --no-input --constraint constraints.txt --ignore-requires-python --editable '.[quick,fuzz]'
+	@touch $@
 
 soak: debian-test compiled
 	cd $(COMPILED) && PYTHONHASHSEED=0 SOAK_FIRST_SEED=$(FIRST_SEED) .venv/bin/python -m pytest $(SUITE) -m soak
@@ -254,7 +262,7 @@ bench: compiled debian-test
 lock:
 	rm -rf .cache/lock
 	$(PYTHON) -m venv .cache/lock
-	.cache/lock/bin/python -m pip install -q '.[test,fuzz]'
+	.cache/lock/bin/python -m pip install -q '.[test]'
 	.cache/lock/bin/python -m pip freeze --all --exclude pip --exclude argosy > constraints.txt
 	.cache/lock/bin/python deploy/debian/pin.py
 	rm -rf .cache/lock

@@ -8,6 +8,8 @@ from __future__ import annotations
 import logging
 from pathlib import Path
 
+from kernel import presence
+
 logger = logging.getLogger("argosy.host")
 
 _FILE = "agent-name"
@@ -16,7 +18,7 @@ _FILE = "agent-name"
 def saved_name(folder: Path) -> str:
     """Return the name of the agent that owns a data directory, or an empty string if none is known."""
     try:
-        return (folder / _FILE).read_text().strip() if (folder / "host.json").exists() else ""
+        return (folder / _FILE).read_text().strip() if presence.exists(folder / "host.json") else ""
     except OSError, UnicodeError:
         return ""
 

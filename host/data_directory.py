@@ -9,6 +9,7 @@ from pathlib import Path
 
 from brain import snapshot
 from brain.wal import DamagedLogError
+from kernel import presence
 
 from .etcd_data.directory import IMPORTED, fingerprint, log_files, member_folder
 from .membership import HostError
@@ -27,10 +28,10 @@ def check_data(folder: Path, options: Sequence[str], wal_dir: str = "") -> None:
     ``options``: those with which ``argosy cluster snapshot restore`` makes this member.
     """
     try:
-        if (folder / RESTORING).exists():
+        if presence.exists(folder / RESTORING):
             raise HostError(f"{folder}: 'argosy cluster snapshot restore' has not finished here; run it again")
         member = member_folder(folder)
-        if (folder / "host.json").exists():
+        if presence.exists(folder / "host.json"):
             if member is not None:
                 _check_beside(folder, member)
         elif member is not None:
@@ -73,7 +74,7 @@ def _how_to_import(found: str, source: str, folder: Path, options: Sequence[str]
 
 def _check_beside(folder: Path, member: Path) -> None:
     """Both have data here: after an import, or because version 0.2.0 started empty beside etcd's."""
-    if not (folder / IMPORTED).exists():
+    if not presence.exists(folder / IMPORTED):
         logger.warning(
             "%s has data of etcd that this member does not serve; 'argosy cluster snapshot restore %s' imports it "
             "into another directory",

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from kernel import presence
 from transport import tls
 from transport.context import Context, ContextError
 from transport.handshake import AGENT, MACHINE, Hello
@@ -131,7 +132,7 @@ class IdentityGuard:
         """The founder's context file names the host's own address."""
         path = self._folder / "context.toml"
         try:
-            if path.exists() and former in (context := Context.load(path)).endpoints:
+            if presence.exists(path) and former in (context := Context.load(path)).endpoints:
                 endpoints = (self._here.address if one == former else one for one in context.endpoints)
                 replace(context, endpoints=tuple(dict.fromkeys(endpoints))).save()
         except (ContextError, OSError) as error:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from actors.operator.verbs import identity as identity_verbs
 from fleet import version
+from kernel import presence
 from kernel.errors import BadRequest
 from transport import tls
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
@@ -75,7 +76,7 @@ def _signing_request(identity_dir: Path) -> bytes:
 
     identity_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     kept = identity_dir / "host.csr"
-    if not kept.exists():
+    if not presence.exists(kept):
         request, key = ca.make_request()
         tls.write_private(identity_dir / "host.key", key)
         tls.write_private(kept, request)

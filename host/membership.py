@@ -15,6 +15,7 @@ from pathlib import Path
 
 from actors._store_actors import founding_snapshot
 from brain.protocol import EXTERNAL
+from kernel import presence
 from runners.network.founding import mark_founding
 from transport import tls
 from transport.context import Context
@@ -50,7 +51,7 @@ class Membership:
     def load(cls, folder: Path) -> Membership | None:
         """Read it from the data directory; None for a host that has never been in a cluster."""
         path = folder / "host.json"
-        if not path.exists():
+        if not presence.exists(path):
             return None
         try:
             return cls(**json.loads(path.read_text()))

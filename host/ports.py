@@ -9,6 +9,7 @@ from pathlib import Path
 
 from actors.ports import Ports
 from fleet.ingress.address import Address
+from kernel import presence
 from kernel.host_port import host_of, is_loopback
 from runners.backup.port import HostBackups
 from runners.backup.unit_pauses import UnitPauses
@@ -163,7 +164,7 @@ def _slots(config: HostConfig, folder: Path, reboot: Callable[[], None]) -> Host
             return LoaderSlots(loop, folder, Path(config.efi), running, reboot)
         except OSError as error:
             raise HostError(f"--efi {config.efi}: {error}") from None
-    has_slots = (folder / "slots").is_dir()
+    has_slots = presence.is_dir(folder / "slots")
     devices = dict(zip(SLOTS, config.slot_devices, strict=False))
     if devices and not has_slots:
         raise HostError(

@@ -15,6 +15,7 @@ from actors.machine import RecordChanged
 from actors.ports import Ports
 from actors.replica.messages import Status
 from actors.replica.state import PeerSettings
+from kernel import presence
 from kernel.dispatch import LoopDispatcher
 from runners.boot import REBOOT
 from runners.machine.clock import RealRng
@@ -99,7 +100,7 @@ class HostProcess(StoreProcess):
             left = await stop_leftovers(ports, self.config.name)
             self._close_ports()
             raise takeover.error(left)
-        if unsealing is not None and keyring_path(self.folder).exists():  # a new host does not wait
+        if unsealing is not None and presence.exists(keyring_path(self.folder)):  # a new host does not wait
             await unsealing
         dispatcher = LoopDispatcher(self._loop)
         self._attach(self._boot(ports, addresses, dispatcher), dispatcher)

@@ -24,6 +24,7 @@ from fleet.records import ACCESS, SECRETS, TOKENS, UNITS, VOLUMES, Access, name_
 from fleet.troubles.losses import voided
 from fleet.unitfile import parser
 from fleet.unitfile.secrets import secret_of
+from kernel import presence
 from kernel.atomic_file import AtomicFile, sync_directory
 from transport import tls
 
@@ -131,8 +132,8 @@ def _filling(folder: Path, source: Source) -> Iterator[None]:
     """Lock and mark a directory while it is filled, and remove what was written if that fails."""
     try:
         _check_is_free(folder, source)
-        existed = folder.exists()
-        had_lock = (folder / "lock").exists()
+        existed = presence.exists(folder)
+        had_lock = presence.exists(folder / "lock")
         lock = lock_directory(folder)
         try:
             _check_is_free(folder, source)  # again, now that nobody else can change it
@@ -156,9 +157,9 @@ def _filling(folder: Path, source: Source) -> Iterator[None]:
 @contextmanager
 def _marked(folder: Path) -> Iterator[None]:
     mark = folder / RESTORING
-    if mark.exists():
+    if presence.exists(mark):
         _remove(folder, ["host.json", "raft"])
-    new = [name for name in _WRITTEN if name == "raft" or not (folder / name).exists()]
+    new = [name for name in _WRITTEN if name == "raft" or not presence.exists(folder / name)]
     mark.touch()
     try:
         sync_directory(folder)
@@ -173,7 +174,7 @@ def _marked(folder: Path) -> Iterator[None]:
 
 def _remove(folder: Path, names: list[str]) -> None:
     for name in names:
-        if (folder / name).is_dir():
+        if presence.is_dir(folder / name):
             shutil.rmtree(folder / name)
         else:
             (folder / name).unlink(missing_ok=True)
@@ -181,8 +182,8 @@ def _remove(folder: Path, names: list[str]) -> None:
 
 def _check_is_free(folder: Path, source: Source) -> None:
     """Only etcd's own directory may be filled although it has data, and only with that data."""
-    has_state = (folder / "host.json").exists() or any((folder / "raft").glob("*"))
-    if has_state and not (folder / RESTORING).exists():
+    has_state = presence.exists(folder / "host.json") or any((folder / "raft").glob("*"))
+    if has_state and not presence.exists(folder / RESTORING):
         raise HostError(f"{folder} belongs to a cluster already; restore makes a new one in an empty directory")
     member = member_folder(folder)
     if member is not None and (source.member is None or not member.samefile(source.member)):

@@ -11,6 +11,7 @@ import datetime
 from collections.abc import Callable
 from pathlib import Path
 
+from kernel import presence
 from kernel.errors import ArgosyError
 
 from . import ca, tls
@@ -53,7 +54,7 @@ class IdentityFolder:
     @property
     def has_keys(self) -> bool:
         """Whether this host was given the authorities' keys."""
-        return (self.folder / "ca.key").exists()
+        return presence.exists(self.folder / "ca.key")
 
     @property
     def certificate(self) -> bytes:

@@ -10,6 +10,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from kernel import presence
+
 from . import ca
 from .tls import write_private
 
@@ -22,7 +24,7 @@ def keep_self_signed(folder: Path, hosts: list[str], days: int) -> tuple[str, st
     certificate = folder / "cert.pem"
     key = folder / "key.pem"
     now = ca.utc_now()
-    if certificate.exists() and key.exists() and now < ca.validity(certificate.read_bytes()).end:
+    if presence.exists(certificate) and presence.exists(key) and now < ca.validity(certificate.read_bytes()).end:
         return str(certificate), str(key)
     private = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "etcd")])

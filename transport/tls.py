@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from kernel import presence
 from kernel.atomic_file import write_atomically
 from kernel.errors import ExpectedError
 
@@ -58,7 +59,7 @@ class PrivateFile:
 
     def read(self) -> bytes:
         """Its content; empty if there is none."""
-        return self._path.read_bytes() if self._path.exists() else b""
+        return self._path.read_bytes() if presence.exists(self._path) else b""
 
     def write(self, data: bytes) -> None:
         """Replace it, atomically and durably."""

@@ -30,6 +30,7 @@ from fleet.deploy.pruning import digest
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.variables import NAME
 from fleet.version import VERSION
+from kernel import presence
 
 from ..units.origins import checkout_at
 from ._client_proxies import proxy_warnings
@@ -129,9 +130,9 @@ def compose_file(path: Path) -> Path | None:
 
     The result is None for a folder without a Compose file.
     """
-    if not path.is_dir():
+    if not presence.is_dir(path):
         return path
-    return next((path / name for name in FILE_NAMES if (path / name).is_file()), None)
+    return next((path / name for name in FILE_NAMES if presence.is_file(path / name)), None)
 
 
 class Heading(NamedTuple):
@@ -226,7 +227,7 @@ def read_translator(
     A caller can thus try several translations, such as earlier ones, without running Compose again. The arguments
     are those of :func:`read_compose`.
     """
-    named_files = [*files] if path.is_dir() else [path, *files]
+    named_files = [*files] if presence.is_dir(path) else [path, *files]
     file = _main_file(path, named_files)
     directory = file.parent.resolve()
     env_options = [f"--env-file={given_file.resolve()}" for given_file in env_files]
@@ -246,7 +247,7 @@ def read_translator(
     document, variables = _read_missing_from_json(program, config, reading.written)
     services = document.services
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
-    own_env_files = [*env_files] or [path for path in [directory / ".env"] if path.is_file()]
+    own_env_files = [*env_files] or [path for path in [directory / ".env"] if presence.is_file(path)]
     unset_variables = _unset_variables(document, variables)
     inactive_profiles = sorted({*reading.profiles} - _active_profiles(config))
     source = Source(
@@ -271,7 +272,7 @@ def read_translator(
         inactive_services=_inactive_services(program, options, document) if inactive_profiles else {},
         uninterpolated_keys=_uninterpolated_keys(program, options, document, named_files),
     )
-    own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if read_file.is_file()])
+    own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if presence.is_file(read_file)])
     invocation = invocation_of(
         file, named_files, env_files, config, profiles=profiles, adopts_routes=bool(adopt_routes), is_named=bool(name)
     )
@@ -348,8 +349,8 @@ def _may_have_profiles(directory: Path, named_files: Sequence[Path], env_files: 
         return True
     files = named_files or [directory / default for default in (*FILE_NAMES, *OVERRIDES)]
     try:
-        present = (path for path in (*files, *env_files, directory / ".env") if path.exists())
-        return any(not path.is_file() or _SIGNS_OF_PROFILES.search(path.read_bytes()) for path in present)
+        present = (path for path in (*files, *env_files, directory / ".env") if presence.exists(path))
+        return any(not presence.is_file(path) or _SIGNS_OF_PROFILES.search(path.read_bytes()) for path in present)
     except OSError:
         return True
 

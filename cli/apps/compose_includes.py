@@ -13,6 +13,8 @@ from pathlib import Path
 import msgspec
 import yaml
 
+from kernel import presence
+
 #: The most included projects that are searched.
 _INCLUDES_MAX = 200
 
@@ -61,7 +63,9 @@ def _included(files: Sequence[Path], interpolate: Interpolate) -> Iterator[tuple
             if not paths or len(projects) > _INCLUDES_MAX:
                 continue
             own_directory = chosen_directory[0] if chosen_directory else paths[0].parent
-            env_files = [file for file in env_files or [own_directory / ".env"] if file.is_file()] + outer_env_files
+            env_files = [
+                file for file in env_files or [own_directory / ".env"] if presence.is_file(file)
+            ] + outer_env_files
             projects.append(([_read(path) for path in paths], own_directory, env_files))
             yield from ((file, env_files) for file in projects[-1][0])
 

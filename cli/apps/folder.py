@@ -15,6 +15,7 @@ from fleet.apps.namespace import DEFAULT_NETWORK, Namespace
 from fleet.apps.project import Import, Project, ProjectError, name_from, scoped
 from fleet.unitfile import dropins, names, parser, secrets, syntax
 from fleet.unitfile.container import companions
+from kernel import presence
 from kernel.text import TextError
 from kernel.text_file import read_text
 
@@ -40,9 +41,11 @@ def read_folder(folder: Path, name: str) -> Project:
     """The project in a folder; its unit files stay on the disk.  Raises :class:`ProjectError`."""
     directory = folder.resolve()
     try:
-        values = {file.name: _secret(file) for file in _visible(directory / SECRETS) if file.is_file()}
+        values = {file.name: _secret(file) for file in _visible(directory / SECRETS) if presence.is_file(file)}
         imports = [
-            Import(f"{one.name}.volume", str(one.resolve())) for one in _visible(directory / VOLUMES) if one.is_dir()
+            Import(f"{one.name}.volume", str(one.resolve()))
+            for one in _visible(directory / VOLUMES)
+            if presence.is_dir(one)
         ]
     except OSError as error:
         raise ProjectError(f"{error.filename}: {error.strerror}") from None
@@ -61,7 +64,7 @@ def _search(directory: Path, name: str) -> Search:
 
 
 def _visible(folder: Path) -> list[Path]:
-    return sorted(one for one in folder.iterdir() if not one.name.startswith(".")) if folder.is_dir() else []
+    return sorted(one for one in folder.iterdir() if not one.name.startswith(".")) if presence.is_dir(folder) else []
 
 
 def _secret(file: Path) -> bytes:
@@ -96,7 +99,7 @@ def _read(folder: Path, is_quiet: bool = False) -> tuple[list[UnitFile], str]:
     for note in () if is_quiet else filter(None, [*reader.take_notes(), skipped_note(folder, misnamed, "a unit file")]):
         warn(note)
     network = folder / DEFAULT_NETWORK
-    if not network.is_file():
+    if not presence.is_file(network):
         return files, "[Network]\n"
     user = reader.read(str(network))  # it becomes a part of a drop-in, whose positions would tell its author nothing
     text, origins = user.merged()

@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from fleet.apps.invocation import Invocation
+from kernel import presence
 
 #: The override files that Compose looks for, in its order of preference.
 OVERRIDES = (
@@ -45,7 +46,7 @@ def invocation_of(
     def relative(paths: Sequence[Path]) -> tuple[str, ...]:
         return tuple(os.path.relpath(path.parent.resolve() / path.name, folder) for path in paths)
 
-    present = (name for name in OVERRIDES if (folder / name).exists())
+    present = (name for name in OVERRIDES if presence.exists(folder / name))
     services = msgspec.json.decode(config).get("services") or {}
     limited = (name for name, keys in services.items() if "limits" in keys.get("deploy", {}).get("resources", {}))
     try:
@@ -64,5 +65,5 @@ def invocation_of(
 
 
 def _has_files_in_variable(env_files: Sequence[Path]) -> bool:
-    texts = (path.read_bytes() for path in env_files if path.is_file())
+    texts = (path.read_bytes() for path in env_files if presence.is_file(path))
     return bool(os.environ.get("COMPOSE_FILE")) or any(map(_CHOOSES_FILES.search, texts))

@@ -13,6 +13,7 @@ from fleet.files import archive, privacy, sync
 from fleet.files.archive import ENTRIES_MAX
 from fleet.files.sync import TREE_BYTES_MAX, Kind, Node, Paths
 from fleet.sizes import format_size
+from kernel import presence
 
 from ..units.origins import tracked_files
 
@@ -52,7 +53,7 @@ class SyncedFolder:
         self._omitted: set[bytes] = set()
         self.tree = sync.folder(b"", ())
         try:
-            names = self._names(b"") if path.exists() else []
+            names = self._names(b"") if presence.exists(path) else []
         except OSError as error:
             raise ValueError(f"{path}: {error.strerror}") from None
         if len(names) > ENTRIES_MAX:

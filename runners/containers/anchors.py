@@ -13,6 +13,8 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from kernel import presence
+
 from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing, Refused
 
 #: The labels with an anchor's unit and machine.  With those of a unit's container it would be taken for one.
@@ -33,7 +35,7 @@ class Anchor:
     @property
     def may_exist(self) -> bool:
         """False if there is nothing to remove."""
-        return self._mark.exists()
+        return presence.exists(self._mark)
 
     def create(self, volumes: Collection[str]) -> None:
         """Refer to volumes that a container of the unit still has; raises the engine's errors."""

@@ -11,6 +11,8 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from kernel import presence
+
 from ..machine.processes import has_ended, is_in_container, kill_all
 from .record import ContainerRecord, RunningContainer
 
@@ -31,7 +33,7 @@ def note(folder: Path, record: ContainerRecord) -> None:
 
 def is_certain(folder: Path) -> bool:
     """Whether nothing of a unit runs or can start, except for the container in its record."""
-    return (folder / _MARK).exists()
+    return presence.exists(folder / _MARK)
 
 
 def is_gone(container: RunningContainer) -> bool:

@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from fleet.volumes import of_images
+from kernel import presence
 from kernel.atomic_file import write_atomically
 
 from . import engine_volumes
@@ -48,7 +49,7 @@ class KeptVolumes:
         self._engine = engine
         self._unit = unit
         self._path = folder / FILE
-        self._is_enabled = self._path.exists()
+        self._is_enabled = presence.exists(self._path)
 
     def enable(self) -> None:
         """Keep the volumes from now on, also if the next host process finds the container without its unit."""

@@ -22,6 +22,7 @@ from fleet.files.sync import Report
 from fleet.unitfile.container import devices
 from fleet.unitfile.container.section import VolumeSpec
 from fleet.unitfile.secrets import Secret
+from kernel import presence
 
 from . import folders, owners, paths, private_keys
 from ._image_accounts import read_text
@@ -175,7 +176,7 @@ class Preparer:
         """
         _, mounted = self._engine.user_and_mounts(container)
         for source, target in self._wanted.synced:
-            if (done := Path(source + MERGED)).exists():
+            if presence.exists(done := Path(source + MERGED)):
                 continue
             report = msgspec.json.decode(folders.sync("merge", mounted[target], source, check), type=Report)
             done.touch()

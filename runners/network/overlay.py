@@ -23,6 +23,7 @@ from fleet.network.plan import VXLAN_INTERFACE, Applied, Plan, Survey, container
 from fleet.network.port import NetworkError, Overlay, ProgramFailed
 from fleet.network.ranges import bridge_address, collision
 from fleet.network.records import BRIDGE, BRIDGES, Mode, NetworkConfig, PeerRecord
+from kernel import presence
 from kernel.atomic_file import write_atomically
 
 from ..containers.engine import EngineUnavailable
@@ -95,7 +96,7 @@ class HostOverlay(Overlay):
         self._worker.call(work, done)
 
     def is_founder(self) -> bool:
-        return self._founding.exists()
+        return presence.exists(self._founding)
 
     def end_founding(self) -> None:
         self._founding.unlink(missing_ok=True)

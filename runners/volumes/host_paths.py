@@ -9,6 +9,7 @@ import shutil
 from pathlib import Path
 
 from fleet.volumes import host_paths
+from kernel import presence
 from kernel.atomic_file import write_atomically
 from kernel.ports import VolumeError
 
@@ -99,7 +100,7 @@ def note_target(base: Path, source: str, volume: str) -> None:
 def copies_of(base: Path, source: str) -> tuple[str, ...]:
     """Return the volumes that a directory or a volume was copied into on this machine, the latest first."""
     file = _targets_file(base, source)
-    return tuple(file.read_text().splitlines()) if file.exists() else ()
+    return tuple(file.read_text().splitlines()) if presence.exists(file) else ()
 
 
 def _targets_file(base: Path, source: str) -> Path:
@@ -108,7 +109,7 @@ def _targets_file(base: Path, source: str) -> Path:
 
 def was_copied(base: Path, path: str) -> bool:
     """Whether a directory was ever copied into a volume on this machine."""
-    return _stamp_file(base, path).exists()
+    return presence.exists(_stamp_file(base, path))
 
 
 def copied_with(base: Path, path: str) -> list[str]:

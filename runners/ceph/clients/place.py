@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from kernel import presence
 from kernel.atomic_file import write_atomically
 from kernel.replicated import StorageError, Stored
 
@@ -113,7 +114,7 @@ class Place:
 
     def drop_source(self) -> None:
         """Remove the unused mount point ``source``, and with it the copies in other mount namespaces."""
-        if self.source.is_dir():
+        if presence.is_dir(self.source):
             self.source.rmdir()
         else:
             self.source.unlink(missing_ok=True)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from fleet.storage.releases import LACKS_AES256K
 from fleet.storage.server_keys import is_aes256k
+from kernel import presence
 from kernel.ports import VolumeError
 from kernel.replicated import (
     NAME_PATTERN,
@@ -83,7 +84,7 @@ class CephVolumes(Replicated):
     def path(self, volume: Stored) -> str:
         place = self._place(volume)
         with suppress(OSError):  # ``attach`` reports it
-            if not place.folder.exists() and not volume.snapshot:
+            if not presence.exists(place.folder) and not volume.snapshot:
                 place.guard()
         return str(place.data)
 

@@ -14,6 +14,7 @@ from fleet.storage.cluster import Member, Phase, StorageCluster
 from fleet.storage.daemons import Daemon
 from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import Setup
+from kernel import presence
 from kernel.atomic_file import sync_directory, write_atomically
 from kernel.errors import Failed
 
@@ -59,12 +60,12 @@ class MemberFiles:
             self.keyring: keyring_text(setup.seed, users),
         }
         for path, text in texts.items():
-            if not path.exists() or path.read_bytes() != text.encode():
+            if not presence.exists(path) or path.read_bytes() != text.encode():
                 write_atomically(path, text.encode(), mode=0o600, sync=True)
 
     def has(self, daemon: str) -> bool:
         """Whether a daemon has been created completely."""
-        return self._mark(daemon).exists()
+        return presence.exists(self._mark(daemon))
 
     def note_created(self, daemon: str) -> None:
         """Record that a daemon is complete; only then is it started."""
@@ -78,7 +79,7 @@ class MemberFiles:
 
     def lost_addresses(self, cluster: StorageCluster) -> list[str]:
         """Return the addresses of those that the record still lists.  Afterwards, new machines may be given them."""
-        return [member.address for member in cluster.members if (self._folder / f"{member.daemon}.lost").exists()]
+        return [member.address for member in cluster.members if presence.exists(self._folder / f"{member.daemon}.lost")]
 
     def create_monitor(self, setup: Setup) -> None:
         """A later monitor is not in its own first map: it must join the others, and can never outvote them."""
@@ -124,7 +125,7 @@ class MemberFiles:
         """Delete everything."""
         if self._member.device:
             devices.release(self._member.device, self._uuid)
-        if self._folder.exists():
+        if presence.exists(self._folder):
             shutil.rmtree(self._folder)
 
     def _mark(self, daemon: str) -> Path:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from fleet.storage.cluster import Member, StorageCluster
 from fleet.storage.daemons import Daemon
+from kernel import presence
 from kernel.atomic_file import sync_directory
 from kernel.errors import Failed
 
@@ -75,7 +76,7 @@ class LastCopy:
     def _save_monitor(self, monitor: Path) -> Path:
         """The name depends on the lost members, so a repetition keeps the first copy, and a later loss gets its own."""
         saved = monitor.with_name(f"mon.with-{'-'.join(member.daemon for member in self._lost)}")
-        if not saved.exists():
+        if not presence.exists(saved):
             unfinished = monitor.with_name("mon.saving")
             shutil.rmtree(unfinished, ignore_errors=True)
             shutil.copytree(monitor, unfinished)

@@ -12,6 +12,7 @@ import msgspec
 
 from fleet.network.port import NetworkError
 from fleet.storage.staleness import Epoch, GroupCopy, staleness
+from kernel import presence
 from kernel.errors import Failed
 
 from ...network.programs import run_program
@@ -65,7 +66,7 @@ def _examine(config: Path, monitor: Path, osd: int, progress: Callable[[int, int
 def _extract_map(monitor: Path, epoch: int) -> Path:
     """Write a map of the OSDs to a file.  Epoch 0 stands for the newest."""
     file = monitor / f"osdmap.{epoch}"
-    if not file.exists():
+    if not presence.exists(file):
         run_tool("ceph-monstore-tool", monitor, "get", "osdmap", "--", "-v", str(epoch), "-o", file)
     return file
 

@@ -13,14 +13,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 from fleet.cluster.user_data import RECOMMENDED_PACKAGES
 from fleet.storage.packages import PACKAGES as CEPH
 
 from ... import docker_compose
 from ...clouds import TOKEN
-from ...previous import install_previous
 from ...waiting import PATIENCE_S, wait_until
 from ..apps import stock_images
 from ..booted import ROOT
@@ -192,6 +190,6 @@ def full_cluster(folder: Path) -> Iterator[FullCluster]:
         for machine in site.machines.values():
             _equip(machine)
         cluster = FullCluster(site, provider, Customers(site, _WRITE_PAUSE_S))
-        with mock.patch.dict(site.variables, PYTHONPATH=str(install_previous(folder / "previous"))):
+        with site.previous_client():
             _set_up(cluster)
         yield cluster

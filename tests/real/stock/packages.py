@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-import sys
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
 from cli.provision import deb, downloads, package
 
-from ...previous import PREVIOUS, unpack_previous
+from ...previous import PREVIOUS, earlier_python, unpack_previous
 from ..booted import ROOT
 from .trees import cached, run
 
@@ -56,13 +55,14 @@ def broken() -> Path:
 
 
 def previous() -> Path:
-    """The previous release, built by its own script.  It fits only the release of Debian that runs here."""
+    """The previous release, built by its own script."""
 
     def build(path: Path) -> None:
         source = unpack_previous(path.with_name("source"))
-        run(sys.executable, "-m", "build", "--no-isolation", "--wheel", cwd=source)
-        settings = (f"PYTHONPATH={source}", "DPKG_DEB_COMPRESSOR_TYPE=zstd", "DPKG_DEB_COMPRESSOR_LEVEL=3")
-        run("env", *settings, "deploy/debian/build", sys.executable, *source.glob("dist/*.whl"), "dist", cwd=source)
+        python = earlier_python("test")
+        run(python, "-m", "build", "--no-isolation", "--wheel", cwd=source)
+        settings = (f"PYTHONPATH={source}", f"XDG_CACHE_HOME={CACHE_HOME}")
+        run("env", *settings, "deploy/debian/build", python, *source.glob("dist/*.whl"), "dist", cwd=source)
         next(source.glob("dist/*.deb")).rename(path)
 
     return cached(f"argosy-{PREVIOUS[:8]}.deb", build)

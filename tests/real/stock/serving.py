@@ -36,21 +36,18 @@ def serving_site(folder: Path, package: Path | None = None, docker: bool = False
     """Each machine runs the ingress, and an instance of :data:`WEB`."""
     suites = dict.fromkeys(("m1", "m2", "m3"), "bookworm")
     with stock_site(folder, suites, docker=docker) as site:
-        site.ok(
-            "machine",
-            "add",
-            "--bootstrap",
-            "--ingress",
-            "--package",
-            package or packages.previous(),
-            *site.destinations,
-        )
-        wait_until("three voters", lambda: site.json("cluster", "status")["quorum_margin"] == 1)
-        (folder / "web@.service").write_text(WEB)
-        site.ok("unit", "submit", folder / "web@.service")
-        site.ok("unit", "start", "web@{1..3}")
-        await_site(site)
+        serve(site, package or packages.previous())
         yield site
+
+
+def serve(site: StockSite, package: Path) -> None:
+    """Make a cluster of the machines, and start the site."""
+    site.ok("machine", "add", "--bootstrap", "--ingress", "--package", package, *site.destinations)
+    wait_until("three voters", lambda: site.json("cluster", "status")["quorum_margin"] == 1)
+    (site.folder / "web@.service").write_text(WEB)
+    site.ok("unit", "submit", site.folder / "web@.service")
+    site.ok("unit", "start", "web@{1..3}")
+    await_site(site)
 
 
 def await_site(site: StockSite) -> None:

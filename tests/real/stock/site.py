@@ -12,11 +12,13 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from cli.demo.lab.machine import Machine
 from cli.demo.lab.network import in_network
 
 from ... import conda, docker_compose
+from ...previous import earlier_python, install_previous
 from ...waiting import PATIENCE_S, wait_until
 from .. import namespaces
 from ..booted import ROOT
@@ -78,6 +80,13 @@ class StockSite:
         self.variables |= {"ARGOSY_COMPOSE": str(docker_compose.program()), "PYTHONPATH": ""}
         self.variables["PATH"] = f"{self.home}/.local/bin:/usr/bin"
         return checkout
+
+    @contextmanager
+    def previous_client(self) -> Iterator[None]:
+        """Give the workstation the client of the previous release for a while."""
+        path = f"{earlier_python().parent}:{self.variables['PATH']}"
+        with patch.dict(self.variables, PYTHONPATH=str(install_previous(self.folder / "previous")), PATH=path):
+            yield
 
     @property
     def destinations(self) -> list[str]:

@@ -1,0 +1,18 @@
+"""The guided half of ``make fuzz`` runs on Python 3.14, so what it imports must not use newer syntax."""
+
+import ast
+import subprocess
+import sys
+from pathlib import Path
+
+from ..test_tidy import ROOT
+
+LIST = "import sys, tests.fuzz.targets; print(*(getattr(m, '__file__', None) for m in list(sys.modules.values())), sep='\\n')"
+
+
+def test_the_parsers_have_the_syntax_of_python_3_14():
+    loaded = map(Path, subprocess.check_output([sys.executable, "-c", LIST], cwd=ROOT, text=True).splitlines())
+    own = [path for path in loaded if path.suffix == ".py" and path.is_relative_to(ROOT) and ".venv" not in path.parts]
+    assert ROOT / "fleet/unitfile/syntax.py" in own
+    for path in own:
+        ast.parse(path.read_text(), path, feature_version=(3, 14))
