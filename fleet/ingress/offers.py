@@ -42,11 +42,6 @@ def read(text: str) -> Offer:
     return Offer(port, protocol, tuple(terms))
 
 
-def is_marked(text: str) -> bool:
-    """Whether only ingresses with Argosy 0.4.0 or later use the instance."""
-    return _MARK in text
-
-
 def required(routes: Mapping[str, str]) -> frozenset[Protection]:
     """What an ingress must enforce before it sends an instance any request."""
     return frozenset((route, kind) for route, text in routes.items() for kind in read(text).protections)

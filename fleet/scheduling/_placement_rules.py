@@ -200,7 +200,7 @@ def _device_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> st
 def _supervisor_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     """Refuse a machine that does not use systemd if the unit has a key that only systemd implements.
 
-    A host of an earlier version does not report its supervisor, and keeps the units that it already runs.
+    A record that an earlier version has stored names no supervisor. Its machine keeps the units that it runs.
     """
     is_kept = not machine.supervisor and spec.name.full in state.on.get(machine.id, ())
     if spec.container is not None or machine.supervisor == "systemd" or is_kept:

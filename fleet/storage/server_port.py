@@ -76,7 +76,7 @@ class Survey(Record, frozen=True):
     failure: str = ""  # of the housekeeping
     copies_min: int = COPIES_MIN  # that a write needs; 1 after a recovery from the last copy
     outdated_metadata_servers: tuple[str, ...] = ()  # they run, but their Ceph is too old to take over
-    spread: Spread | None = None  # what Ceph's rule says; None in the survey of an earlier version
+    spread: Spread | None = None  # what Ceph's rule says; None if that is unknown
     domains: dict[str, str] = {}  # the site or provider of each member in Ceph's map
 
 

@@ -97,7 +97,7 @@ class Report(Struct, frozen=True):
     unchecked: list[Gap]
     access_ends: float | None = None  # when the caller's role expires, in seconds since 1970
     notes: dict[Check, list[str]] = {}  # facts that are no problems
-    not_enabled: list[str] = []  # features without a check of their own, which older clients would not know
+    not_enabled: list[str] = []  # features without a check of their own
     missing: list[Problem] = []  # precautions for production, whose lack is no problem
     order: list[str] = []  # the ids in ``problems`` and ``missing``, the most costly first
     accepted: list[Problem] = []  # advice that an administrator has accepted, which the other fields leave out
