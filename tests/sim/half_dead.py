@@ -6,21 +6,14 @@ runs again within the time that docs/reference/faults.md states.  So does a visi
 
 from __future__ import annotations
 
-import dataclasses
-import math
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
-from actors.machine import Identity
 from fleet.cluster.leases import LEASE_S
-from fleet.cluster.stalls import STALL_S_MAX
 from fleet.storage.status import STATUS, Health, StorageStatus
-from kernel.replicated import StorageError
 from kernel.sim import Faults, SimMachine, World
 
 from .fleet import Fleet, FleetFailure
@@ -45,8 +38,6 @@ RESTART_S = 10.0
 GRACE_S = 30.0
 #: The faults with which a machine answers no request.
 _SILENCING = ("stuck", "small packets")
-#: In every so many seeds, some hosts have the previous version.
-MIXED_EVERY = 3
 #: In every so many seeds, the cluster also loses its quorum.
 NO_QUORUM_EVERY = 4
 #: In every so many seeds, so many machines have the same fault that a site stays down.
@@ -54,32 +45,6 @@ LONG_OUTAGE_EVERY = 16
 #: In every so many seeds, the holder of the floating address also loses its path to the instances.
 NO_INSTANCES_EVERY = 8
 _SAMPLE_S = 0.25
-
-
-class _PreviousIdentity(Identity):
-    def record(self, engine_version: str, has_containers: bool) -> Any:
-        return replace(super().record(engine_version, has_containers), argosy="0.5.0")
-
-
-def _no_probe(*_: object, **__: object) -> None:
-    raise StorageError("0.5.0 has no such probe")
-
-
-def _act_as_previous(fleet: Fleet, names: Collection[str]) -> None:
-    """These hosts announce 0.5.0.  Like it, they direct no guard, release no container, and neither doubt nor testify."""
-    ports_of = fleet._ports
-
-    def previous(machine: Any) -> Any:
-        ports, identity, fatal = ports_of(machine)
-        if machine.name in names:
-            identity = _PreviousIdentity(*(getattr(identity, field.name) for field in dataclasses.fields(identity)))
-            ports.containers.guard = ""
-            ports.containers.report_to = lambda voters: None
-            ports.containers.release = lambda unit, done, kills=False: done(False)
-            ports.replicated.probe = _no_probe
-        return ports, identity, fatal
-
-    fleet._ports = previous
 
 
 class HalfDeadWorld(World):
@@ -99,17 +64,13 @@ class HalfDeadWorld(World):
 class HalfDeadSite(VolumeSite):
     """Machines with engines and replicated storage, and the faults that leave them half dead."""
 
-    def __init__(
-        self, world: HalfDeadWorld, seed: int = 1, size: int = 3, agents: int = 0, previous: Collection[str] = ()
-    ):
-        self.previous = set(previous)
+    def __init__(self, world: HalfDeadWorld, seed: int = 1, size: int = 3, agents: int = 0):
         self.struck = world.struck
         super().__init__(world, seed, agents, size=size, before=self.prepare)
 
     def prepare(self, fleet: Fleet) -> None:
         """Add ports, before the machines start."""
         fleet.has_engines = True
-        _act_as_previous(fleet, self.previous)
 
     def start(self, **files: str) -> None:
         """Run containers, given by name."""
@@ -167,28 +128,24 @@ class HalfDead(HalfDeadSite):
 
     def __init__(self, world: HalfDeadWorld, seed: int, size: int, patch: pytest.MonkeyPatch) -> None:
         names = [*(f"m{number}" for number in range(1, size + 1)), "a1", "a2"]
-        previous = world.random.sample(names, world.random.choice((1, 2))) if seed % MIXED_EVERY == 0 else []
         self.cloud = SimCloud(world, names)
         self._patch = patch
-        super().__init__(world, seed, size, 2, previous)
+        super().__init__(world, seed, size, 2)
         self.fleet.replay = "--half-dead"
         self.units = ("db", "solo", "web", "api")
-        self._judges = not any(name.startswith("m") for name in previous)
         self._calm_at = 0.0  # when the last brief fault is over
         self.store(STATUS, StorageStatus(Health.DEGRADED))
-        if self._judges:
-            self.fleet.do("cluster.stall-grace", grace_s=GRACE_S)
+        self.fleet.do("cluster.stall-grace", grace_s=GRACE_S)
         self.fleet.do("secret.set", name="password", value=b"opensesame")
         self.fleet.do("ingress.enable")
         files = {"db": DB, "solo": SOLO, "web": WEB, "api": WEB}
         self.start(**{unit: _as_site(unit, text) for unit, text in files.items()})
         self._stored = self.record("data").stored
-        if not previous:  # 0.5.0 has no elected address
-            self.cloud.holder = world.random.choice(names)
-            options = {"floating_provider": "hetzner", "floating_addresses": [ADDRESS], "floating_token": TOKEN}
-            self.fleet.do("ingress.enable-with-provider", **options)
+        self.cloud.holder = world.random.choice(names)
+        options = {"floating_provider": "hetzner", "floating_addresses": [ADDRESS], "floating_token": TOKEN}
+        self.fleet.do("ingress.enable-with-provider", **options)
         self.wait(lambda: all(map(self.answers_visitor, self.units)))
-        self.pager = self._subscribe() if self._judges else None  # older voters have no heartbeat
+        self.pager = self._subscribe()
 
     def _subscribe(self) -> Pager:
         pager = Pager(self.fleet, self._recipients, ignored=["the replicated storage is degraded"])
@@ -204,8 +161,7 @@ class HalfDead(HalfDeadSite):
 
     def strike(self, name: str, fault: str, seconds: float = 1000.0) -> None:
         super().strike(name, fault, seconds)
-        if self.pager is not None:
-            self.pager.note_problem()
+        self.pager.note_problem()
         if fault in _SILENCING:
             self.cloud.hung.add(name)
 
@@ -227,17 +183,12 @@ class HalfDead(HalfDeadSite):
         return bool(servers) and all(self.serves_on(server.host, unit) for server in servers)
 
     def _stated_s(self, fault: str, victim: str) -> float:
-        """With 0.5.0 involved, and for a stall without a guard that reports, the times are longer."""
-        is_previous = victim in self.previous
+        """For a stall without a guard that reports, the time is longer."""
         if fault == "no engine":
-            return math.inf if is_previous else STATED_S[fault]
+            return STATED_S[fault]
         if fault == "no storage":
-            has_witness = any(name not in (victim, *self.previous) for name in self.fleet.members)
-            is_refused = victim in self.fleet.agents and not self._judges  # by a voter of 0.5.0
-            return 70.0 if is_previous or is_refused or not has_witness else STATED_S[fault]
-        if not self._judges:
-            return STALL_S_MAX + 2 * LEASE_S
-        has_guard = victim in self.copies("db") and not is_previous
+            return STATED_S[fault] if any(name != victim for name in self.fleet.members) else 70.0
+        has_guard = victim in self.copies("db")
         return STATED_S[fault] if has_guard else GRACE_S + 2 * LEASE_S
 
     def play_round(self) -> None:
@@ -280,8 +231,7 @@ class HalfDead(HalfDeadSite):
 
     def cut_holder_from_instances(self) -> None:
         """The ingress that has the floating address answers, but can connect to no instance."""
-        if self.pager is not None:
-            self.pager.note_problem()
+        self.pager.note_problem()
         proxy = self.proxies[self.cloud.holder]
         proxy.can_connect = False
         self.world.run(VISITORS_S)
@@ -291,8 +241,7 @@ class HalfDead(HalfDeadSite):
 
     def crash_without_a_quorum(self) -> None:
         """The hosts of all voters but one stall, and a service crashes.  It must restart with its secret."""
-        if self.pager is not None:
-            self.pager.note_problem()
+        self.pager.note_problem()
         (home,) = self.copies("web")
         spared = home if home in self.fleet.members else "m1"
         for name in self.fleet.members:

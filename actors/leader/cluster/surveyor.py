@@ -38,6 +38,8 @@ _CONFIRM_S = 1.0
 class _Machine(NamedTuple):
     site: str
     address: str
+    #: An upgrade counts as a change, so that the first survey of a cluster moves no service that it already has.
+    argosy: str
 
 
 class Surveyor(LeaderActor):
@@ -56,7 +58,7 @@ class Surveyor(LeaderActor):
         """Forget the machines and the measurements."""
         self._machines: dict[str, _Machine] = {}
         self._unread: set[str] = set()
-        #: The revision of the last new machine or label. Only what is created later sees its consequences.
+        #: The revision of the last new machine, label or version. Only what is created later sees its consequences.
         self._changed_at = 0
         self._geography = Geography()
         self._survey = Survey()
@@ -106,7 +108,7 @@ class Surveyor(LeaderActor):
         record = MachineRecord.load(item.value)
         overrides = self.items(ORDERS).get(key_of(ORDERS, machine))
         site = site_of(orders(overrides).merged(record.metadata))
-        self._machines[machine] = _Machine(site, record.address)
+        self._machines[machine] = _Machine(site, record.address, record.argosy)
         if before != self._machines[machine]:
             self._changed_at = max(self._changed_at, item.mod, overrides.mod if overrides is not None else 0)
         if before is not None and before.site != site:

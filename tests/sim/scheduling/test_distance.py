@@ -182,15 +182,17 @@ def test_the_doctor_offers_one_label_for_each_place(start):
 
 
 def test_an_upgrade_moves_nothing(start, monkeypatch):
-    monkeypatch.setattr("actors.local.identity.VERSION", "0.7.0")
-    sites = start("a+bc")
-    sites.deploy("shop", web=replicas("shop"), db=DB)
+    """The store of an old release has no distances."""
+    with monkeypatch.context() as old:
+        old.setattr("actors.local.identity.VERSION", "0.11.0")
+        old.setattr("actors.leader.cluster.surveyor.Survey.changes", lambda *_: {})
+        sites = start("a+bc")
+        sites.deploy("shop", web=replicas("shop"), db=DB)
     assert not sites.records()
     starts = sites.fleet.books.starts
-    monkeypatch.setattr("actors.local.identity.VERSION", "0.8.0")
     raft = sites.fleet.leader().host.raft
     for key, item in raft.view.store.range(MACHINES, prefix_end(MACHINES)):
-        raft.ask(Propose(commands.put(key, item.value.replace(b"0.7.0", b"0.8.0"))))
+        raft.ask(Propose(commands.put(key, item.value.replace(b"0.11.0", b"0.12.0"))))
     sites.world.run(FOLLOW_S)
     assert DISTANCES in sites.records()
     assert sites.fleet.books.starts == starts

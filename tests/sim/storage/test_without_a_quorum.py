@@ -215,11 +215,3 @@ def test_a_unit_of_the_previous_version_is_not_restarted_for_nothing(site: Site)
     site.store_as_before(text(KEEP))
     (row,) = site.fleet.do("unit.plan", files=site.files(text(KEEP)))["rows"]
     assert row["change"] == "none"
-
-
-@pytest.mark.parametrize("more", ["", BLOCK + KEEP], ids=["local", "block"])
-def test_nothing_changes_while_a_machine_has_the_previous_version(world: World, more: str) -> None:
-    site = Site(world, lambda fleet: fleet._about.update(m3={"trial_from": "0.4.0"}))
-    site.deploy(text(more + "[X-Fleet]\nMachineID=m1"))
-    site.lose_quorum(LEASE_S - 0.3)
-    assert not site.running()

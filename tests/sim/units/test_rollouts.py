@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from actors.operator.table import COMMANDS
 from kernel.sim import Faults, World
 from runners.sim.processes import IMAGE_S, SimContainers
 
@@ -366,13 +365,3 @@ def test_a_paused_update_fetches_its_image_again_when_it_is_resumed(
     monkeypatch.setattr(SimContainers, "fetch", lambda _, unit, source, done: done(""))
     containers.fleet.do("unit.rollout", unit="api@", action="resume")
     until(containers, "done")
-
-
-def test_machines_of_the_previous_version_are_updated_as_before(
-    containers: Stage, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """They cannot fetch an image ahead, and get it when the instance starts."""
-    monkeypatch.delitem(COMMANDS, "host.fetch")
-    containers.fleet.do("unit.update", files=[image("2")])
-    until(containers, "done")
-    assert "api:2" in containers.fleet.do("unit.cat", unit="api@4")

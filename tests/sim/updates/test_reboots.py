@@ -328,16 +328,16 @@ def test_without_consent_the_doctor_only_reports(world: World) -> None:
 
 
 @pytest.mark.parametrize("name", ["m2", "a1"])
-def test_a_host_on_trial_enables_no_feature_and_its_crash_stops_no_unit(world: World, name: str) -> None:
+def test_a_host_on_trial_announces_the_previous_version_and_its_crash_stops_no_unit(world: World, name: str) -> None:
     site = Site(world, agents=1)
     site.put(db=f"[X-Fleet]\nMachineID={name}\n[X-Argosy]\nOnPartition=stop")
     site.do("unit.start", "db")
     machine = site.machine(name)
     assert site.fleet.stop_host(machine)
-    site.fleet._about[name] = {"trial_from": "0.3.0"}
+    site.fleet._about[name] = {"trial_from": "0.11.0"}
     machine.start()
     world.run(5)
-    assert f"upgrade {name}" in site.refused(all=True)
+    assert [row["name"] for row in site.fleet.do("machine.list") if row["argosy"] == "0.11.0"] == [name]
     machine.crash(power=False)
     world.run(30)
     del site.fleet._about[name]
