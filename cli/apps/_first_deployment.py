@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from actors.operator.verbs._app_project import Relative
 from fleet.apps.clones._preview_routes import service_of
 from fleet.apps.project import Note, Project
+from fleet.wording import first_of
 
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
@@ -85,8 +86,7 @@ def _described(other: Relative) -> str:
 
 
 def _listed(names: list[str]) -> str:
-    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
-    return ", ".join(names[:_NAMED_MAX]) + more
+    return first_of(names, _NAMED_MAX)
 
 
 def _advice(project: Project, units: Units, others: list[Relative], is_named: bool) -> Iterator[str]:

@@ -12,6 +12,7 @@ from actors.operator.verbs import _interruptions as interruption_verbs
 from fleet.ingress._interruptions import Interruption
 from fleet.troubles.report import some
 from fleet.unitfile.ingress.route_options import LONGEST_HOLD_S
+from fleet.wording import counted
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -117,7 +118,7 @@ def _describe_cost(interruptions: Sequence[Interruption]) -> str:
         return f"{refusal}, and {wait}" if wait else refusal
     if failing := [one for one in interruptions if one.errors]:
         count = sum(one.errors for one in failing)
-        errors = f"got {count} server error{'' if count == 1 else 's'} (5xx)"
+        errors = f"got {counted(count, 'server error')} (5xx)"
         warning = f"warning: visitors of {some([one.route for one in failing])} {errors}"
         return f"{warning}, and {wait}" if wait else warning
     return f"note: visitors of {some([one.route for one in held])} {wait}" if held else ""

@@ -12,6 +12,7 @@ from actors.operator.verbs.app import AppPlan, ServiceChange
 from fleet.apps.notes import digest_of, merged, parse_note, true_notes
 from fleet.apps.project import Note
 from fleet.apps.wording import summary_lines
+from fleet.wording import counted
 
 from ..output import show
 from ..session import warn
@@ -97,7 +98,7 @@ class PlanReport:
         for note in notes:
             click.echo(show.cell(note.line))
         if hidden and show.is_for_person():
-            click.echo(f"{hidden} {'note is' if hidden == 1 else 'notes are'} unchanged; 'argosy app plan' shows all")
+            click.echo(f"{counted(hidden, 'note is', 'notes are')} unchanged; 'argosy app plan' shows all")
 
     def _print_units(self) -> None:
         plan = self.plan

@@ -10,6 +10,7 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.rows import ScheduleRow
 from fleet.troubles.report import Problem, by_fix
 from fleet.troubles.survival import Survival
+from fleet.wording import counted
 
 from ..doctor.destinations import with_destinations
 from ..output import show
@@ -70,8 +71,7 @@ def _failures_first(status: app_verbs.AppStatus) -> Iterator[str]:
     yield from _verdict_lines(status.survival)
     advice = sum(finding.is_advice for finding in findings)
     if advice:
-        noun = "piece" if advice == 1 else "pieces"
-        yield f"{advice} {noun} of advice: see 'argosy doctor', or add --verbose"
+        yield f"{counted(advice, 'piece')} of advice: see 'argosy doctor', or add --verbose"
     elif status.unchecked:
         yield "Some checks were not made: see 'argosy doctor', or add --verbose"
     elif any(status.findings is None or not one.is_finding for one in status.survival.all_obstacles):

@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from actors.operator.verbs import certificate as certificate_verbs
+from fleet.wording import first_of
 
 from ..output.show import Answer, Columns, Table, age, cell, day, stamp
 from ..session import USAGE, ClientSession, die
@@ -52,7 +53,7 @@ def certificate_list(session: ClientSession) -> Answer:
 
 
 def _some(hosts: list[str]) -> str:
-    return ",".join(hosts[:3]) + (f" and {len(hosts) - 3} more" if len(hosts) > 3 else "")
+    return first_of(hosts, 3, ",")
 
 
 def _problem(row: Mapping[str, Any]) -> str:

@@ -15,6 +15,7 @@ from fleet.troubles._incidents import has_own_remedy
 from fleet.troubles.costs import ONE_SERVER
 from fleet.troubles.report import NAMES_MAX, Check, Outcome, Problem, Report, by_fix, by_incident, some
 from fleet.troubles.trouble import Incident, Severity
+from fleet.wording import counted
 
 from ..doctor import local
 from ..doctor._repeats import by_kind, by_remedy, by_wording, first_remedies, kind_of, merged_notes, name_of, wording_of
@@ -132,15 +133,12 @@ def _lines(report: Report, is_brief: bool) -> Iterator[tuple[str, str]]:
     if repeated:
         yield "To see each finding with its own id and command, add --verbose.", "dim"
     count = len(report.problems) - len(explained) + len(incidents)
-    noun = "problem" if count == 1 else "problems"
-    found = f"{count or 'no'} {noun}"
+    found = counted(count, "problem") if count else "no problems"
     if report.unchecked:
         found += " in what could be checked"
     missing = report.missing
     if missing:
-        found += (
-            f"; {len(missing)} {'precaution is' if len(missing) == 1 else 'precautions are'} missing for production"
-        )
+        found += f"; {counted(len(missing), 'precaution is', 'precautions are')} missing for production"
     yield found, "bold"
 
 

@@ -11,6 +11,7 @@ import click
 from fleet.rebuild.records import CONFIRMATION
 from fleet.storage.staleness import LEFT_BEHIND
 from fleet.troubles.report import some
+from fleet.wording import counted
 from host.recovery.survivor import Survivor
 from kernel.errors import Failed
 from runners.ceph.servers.last_copy import LastCopy
@@ -91,7 +92,7 @@ def _warn_of_losses(survivor: Survivor, yes: bool) -> None:
     days = int((time.time() - contact) / _DAY_S) if contact else 0
     if days >= 1:
         warn(
-            f"{survivor.name} has been out of contact for {days} {'day' if days == 1 else 'days'}, and lacks every "
+            f"{survivor.name} has been out of contact for {counted(days, 'day')}, and lacks every "
             "deployment, secret and key since then. If the cluster ran for longer, use another survivor or a backup"
         )
     if survivor.lost_volumes:

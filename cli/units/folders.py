@@ -9,6 +9,7 @@ from pathlib import Path
 
 from fleet.unitfile import dropins, names
 from fleet.unitfile.syntax import Problem, UnitFileError
+from fleet.wording import first_of
 
 #: The maximum number of entries in a folder of unit files or of drop-ins.
 ENTRIES_MAX = 20_000
@@ -52,9 +53,8 @@ def skipped_note(folder: Path, skipped: list[Path], wanted: str) -> str:
         return ""
     kinds = (*names.FILE_SUFFIXES, *names.FOREIGN, ".d")
     ordered = sorted(skipped, key=lambda path: not any(suffix.lower() in kinds for suffix in path.suffixes))
-    shown = ", ".join(f"{path.name}/" if path.is_dir() else path.name for path in ordered[:SKIPPED_SHOWN_MAX])
-    more = f" and {len(skipped) - SKIPPED_SHOWN_MAX} more" if len(skipped) > SKIPPED_SHOWN_MAX else ""
-    return f"{folder}: skipped, because hidden or not {wanted}: {shown}{more}"
+    shown = first_of([f"{path.name}/" if path.is_dir() else path.name for path in ordered], SKIPPED_SHOWN_MAX)
+    return f"{folder}: skipped, because hidden or not {wanted}: {shown}"
 
 
 class DropInFolders:

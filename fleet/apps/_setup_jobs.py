@@ -17,6 +17,7 @@ from ..unitfile import names
 from ..unitfile._relations import RESTART_WITH
 from ..unitfile.spec import UnitSpec
 from ..volumes import of_images, writes
+from ..wording import first_of
 from ._predecessors import predecessor
 from .differences import service_of
 from .parts import Seen
@@ -173,5 +174,4 @@ def _cause(application: str, due: Due) -> str:
 
 
 def _listed(application: str, parts: tuple[str, ...]) -> str:
-    listed = ", ".join(service_of(application, name) for name in parts[:_NAMED_MAX])
-    return listed + (f" and {len(parts) - _NAMED_MAX} more" if len(parts) > _NAMED_MAX else "")
+    return first_of([service_of(application, name) for name in parts], _NAMED_MAX)

@@ -20,6 +20,7 @@ from ..unitfile import names as unit_names
 from ..unitfile.spec import UnitSpec
 from ..volumes import host_paths, missing_paths
 from ..volumes._machine_paths import is_of_every_machine, looks_like_file
+from ..wording import first_of
 from . import earlier_copies, host_names, old_containers
 from .data_search import Copy, Search
 from .precautions import Precautions
@@ -577,5 +578,4 @@ def _best(candidates: list[_Candidate]) -> list[_Candidate]:
 
 
 def _listed(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
-    return ", ".join(names[:_NAMED_MAX]) + more
+    return first_of(names, _NAMED_MAX)

@@ -12,6 +12,7 @@ from ..images import names as image_names
 from ..unitfile import quoting, syntax
 from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
 from ..unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
+from ..wording import first_of
 
 #: The unit keys that each key of a Compose service is translated into.
 _TRANSLATIONS = {
@@ -244,6 +245,4 @@ def _about_key(label: str, old: dict[str, list[str]], new: dict[str, list[str]])
 
 def _listed(names: Iterable[str]) -> str:
     """Return the first few names, and how many more there are."""
-    ordered = sorted(names)
-    more = f" and {len(ordered) - _NAMES_MAX} more" if len(ordered) > _NAMES_MAX else ""
-    return ", ".join(ordered[:_NAMES_MAX]) + more
+    return first_of(sorted(names), _NAMES_MAX)

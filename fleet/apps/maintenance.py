@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec.structs import replace
 
 from ..ingress.maintenance_page import MaintenancePage
+from ..wording import first_of
 from . import way_back
 from .records import AppRecord, Change, Contents, Phase, Stage, Window
 
@@ -182,8 +183,7 @@ def advice_items(name: str, record: AppRecord, now: float, still_open: Sequence[
     window = record.window
     if window is None:
         return []
-    more = f" and {len(still_open) - _NAMED_MAX} more" if len(still_open) > _NAMED_MAX else ""
-    gaps = [f"Visitors still reach {', '.join(still_open[:_NAMED_MAX])}{more}"] if still_open else []
+    gaps = [f"Visitors still reach {first_of(still_open, _NAMED_MAX)}"] if still_open else []
     if not is_left_open(record):
         routes = "only its HTTP routes" if still_open else "its routes"
         return [f"{name} is in maintenance, and {routes} answer 503; '{off_command(name)}' ends that", *gaps]

@@ -11,6 +11,7 @@ from ..storage.ledger import Ledger
 from ..storage.snapshots import RELEASE
 from ..unitfile._volumes import mounted_volumes
 from ..unitfile.spec import UnitSpec
+from ..wording import first_of
 from . import way_back
 
 #: The most volumes that one line names, and that a suggested command leaves out.
@@ -93,6 +94,4 @@ def _images(specs: Sequence[UnitSpec]) -> Mapping[str, str]:
 
 
 def _listed(volumes: Sequence[str]) -> str:
-    return ", ".join(volumes[:_NAMED_MAX]) + (
-        f" and {len(volumes) - _NAMED_MAX} more" if len(volumes) > _NAMED_MAX else ""
-    )
+    return first_of(volumes, _NAMED_MAX)

@@ -10,6 +10,7 @@ import ipaddress
 from ..apps.closed_ports import ClosedPort
 from ..apps.exposure.files import ServiceFile
 from ..unitfile.host_ports import is_loopback_only
+from ..wording import first_of
 from .context import Context, Unit
 from .model import Attachment, Network
 
@@ -104,9 +105,7 @@ def _bind_ports(context: Context, unit: Unit) -> None:
     gateway = min(networks, key=rank)
     address = _default_address(networks[gateway])
     numbers = list(dict.fromkeys(port.published or str(port.target) for port in ports))
-    named = ", ".join(numbers[:_SHOWN_MAX])
-    if len(numbers) > _SHOWN_MAX:
-        named += f" and {len(numbers) - _SHOWN_MAX} more"
+    named = first_of(numbers, _SHOWN_MAX)
     still_open = f"{named}: open on all addresses, despite host_binding_ipv4 of the network {restricting[0]}"
     closes = not _open_ports(context, unit).isdisjoint(port.target for port in ports)
     deployed = context.source.deployed

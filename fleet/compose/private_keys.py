@@ -16,6 +16,7 @@ import msgspec
 from ..apps.deployed import is_confined
 from ..images import names
 from ..unitfile.container.private_keys import PRIVATE_KEYS_MAX, PrivateKey, keeps_capability
+from ..wording import first_of
 from .context import Context, Unit
 from .model import Service
 from .source import Access, Kind
@@ -175,5 +176,4 @@ def _is_chosen(context: Context, file: Access) -> bool:
 
 
 def _listed(context: Context, files: Sequence[str]) -> str:
-    shown = ", ".join(map(context.shown, files[:_SHOWN_MAX])).encode(errors="replace").decode()
-    return f"{shown} and {len(files) - _SHOWN_MAX} more" if len(files) > _SHOWN_MAX else shown
+    return first_of([*map(context.shown, files)], _SHOWN_MAX).encode(errors="replace").decode()

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from ..apps.project import Note, ProjectError
 from ..unitfile.syntax import PROBLEMS_MAX
+from ..wording import first_lines
 
 #: The keys that lead to a value: ``("services", "db", "ports")``.
 Place = tuple[str, ...]
@@ -51,8 +52,6 @@ class Report:
 
     def check(self) -> None:
         """Raise :class:`ProjectError` if anything was refused."""
-        lines = list(self._refusals)
-        if len(lines) > PROBLEMS_MAX:
-            lines[PROBLEMS_MAX:] = [f"and {len(lines) - PROBLEMS_MAX} more"]
+        lines = first_lines(list(self._refusals), PROBLEMS_MAX)
         if lines:
             raise ProjectError("\n".join([*lines, *(f"warning: {text}" for text in self._warnings[:PROBLEMS_MAX])]))

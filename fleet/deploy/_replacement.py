@@ -26,6 +26,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
+from ..wording import counted
 from .census import Target
 
 #: The automatic restarts after which a run that is not ready is in a crash loop.
@@ -172,7 +173,7 @@ def calm_since(others: Iterable[Target], seconds: float = CALM_S) -> float:
 def _about_failure(new: Target) -> str:
     if new.failed:
         return new.reason or "it failed"
-    return f"{new.reason} ({new.restarts} restart{'' if new.restarts == 1 else 's'})"
+    return f"{new.reason} ({counted(new.restarts, 'restart')})"
 
 
 def about_deadline(new: Target, deadline: float) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from .._output import check_output
 from ..deploy.restart import RestartRecord
 from ..records import Desired, Move, PlaceRecord, RolloutPhase, RolloutRecord, Run, StateRecord, TimerRecord, UnitRecord
+from ..wording import counted
 from .rows import Level, Note, utc
 
 ROUTINE, CHANGE, TROUBLE = Level
@@ -88,8 +89,7 @@ def of_state(names: str, now: StateRecord | None, before: StateRecord | None, ti
     if not is_first and count > len(ended) == len(now.runs) > 0:
         reason = "its machine could not report them in time; the unit's log may say why"
         unlisted = count - len(ended)
-        noun = "times" if unlisted > 1 else "time"
-        yield Note("restarted", f"has restarted {unlisted} {noun}", TROUBLE, unit, machine, reason)
+        yield Note("restarted", f"has restarted {counted(unlisted, 'time')}", TROUBLE, unit, machine, reason)
     restarted = ended[:count] if before is not None else ended[-1:] * count
     for run in restarted:
         reason, cause = _why(run.result, run.exit, now, before)

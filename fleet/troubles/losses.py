@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from ..records import Access
+from ..wording import counted
 from .report import Check, Problem
 from .trouble import Severity, Trouble, argosy, deploy_again
 
@@ -59,11 +60,10 @@ def voided(access: Access) -> Access:
 
 def void_grants(grants: Sequence[tuple[str, Access]], shows_names: bool) -> list[Problem]:
     """One problem for each of these grants; for a caller who may not list them, one for all."""
-    noun = "grant" if len(grants) == 1 else "grants"
     problem = Problem(
         check=Check.CERTIFICATES,
         id="void-grant",
-        summary=f"{len(grants)} {noun} of the old cluster must be renewed",
+        summary=f"{counted(len(grants), 'grant')} of the old cluster must be renewed",
         reason="the cluster was restored from a snapshot, and accepts no earlier certificate or token",
         remedy="An administrator can see the commands that renew them",
         fix=argosy("doctor"),

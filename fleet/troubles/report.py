@@ -9,6 +9,7 @@ from itertools import islice
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ..wording import first_of
 from ._acceptance import covers
 from .costs import Cost, cost_of
 from .kinds import KINDS
@@ -263,5 +264,4 @@ def as_problem(trouble: Trouble) -> Problem:
 
 def some(names: Iterable[str]) -> str:
     """The first few names, and the number of the others."""
-    ordered = sorted(names)
-    return ", ".join(ordered[:NAMES_MAX]) + (f" and {len(ordered) - NAMES_MAX} more" if ordered[NAMES_MAX:] else "")
+    return first_of(sorted(names), NAMES_MAX)

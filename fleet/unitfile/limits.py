@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 
 from ..unit_identity import KEYS_MAX
+from ..wording import first_lines
 from .syntax import Problem, Setting
 
 #: The maximum number of assignments to one key, and of the entries in them.
@@ -82,8 +83,7 @@ def of_file(file: str, settings: list[Setting], uncounted: str = "") -> Problem 
 
 def shortened(messages: list[str], most: int) -> list[str]:
     """Each message once, and no more than ``most`` of them."""
-    found = list(dict.fromkeys(messages))
-    return found if len(found) <= most else [*found[:most], f"and {len(found) - most} more messages"]
+    return first_lines(list(dict.fromkeys(messages)), most, "messages")
 
 
 def _is_foreign(setting: Setting) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import accumulate
 
 from ..records.machines import Quarantine, Turn
+from ..wording import first_of
 from .rounds import Cluster, RebootRound
 
 #: The characters of an alert's reason that packages may take. The rest is needed for the failure.
@@ -17,10 +18,7 @@ def update_of(turn: Turn) -> str:
         return f"the {turn.purpose} of round {turn.round}"
     lengths = accumulate(len(f"{package}, ") for package in turn.packages)
     named = sum(length <= _PACKAGES_CHARS_MAX for length in lengths)
-    packages = ", ".join(turn.packages[:named])
-    if len(turn.packages) > named:
-        packages += f" and {len(turn.packages) - named} more"
-    return f"the {turn.purpose} of round {turn.round} ({packages})"
+    return f"the {turn.purpose} of round {turn.round} ({first_of(turn.packages, named)})"
 
 
 def after_halt(halted: RebootRound, cluster: Cluster) -> dict[str, Quarantine]:

@@ -15,6 +15,7 @@ from msgspec import Meta
 
 from ..records import Record, ReleaseRollout, UpdateStatus
 from ..records.updates import State
+from ..wording import counted
 from .release import Statement
 
 #: How many machines must have finished before the share of failures is evaluated.
@@ -98,8 +99,7 @@ def verdict(how: Plan, version: str, machines: Mapping[str, Outcome], now: float
     finished = [m for m, outcome in machines.items() if outcome.result]
     halted = ""
     if len(failed) >= how.failures_max:
-        count = "1 machine" if len(failed) == 1 else f"{len(failed)} machines"
-        halted = f"{count} failed ({', '.join(failed[:5])}): no other machine begins"
+        halted = f"{counted(len(failed), 'machine')} failed ({', '.join(failed[:5])}): no other machine begins"
     elif len(finished) >= SHARE_FROM and len(failed) * 100 > how.failure_percent * len(finished):
         share = f"{len(failed)} of {len(finished)} machines failed, which is more than {how.failure_percent} %"
         halted = f"{share}: no other machine begins"

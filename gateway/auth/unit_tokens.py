@@ -16,6 +16,7 @@ from brain.auth import READ, WRITE, Grant
 from brain.store import Item, Store, prefix_end
 from fleet import unit_identity
 from fleet.records import ALIVE, MOUNTS_MARK, PLACES, STATES, key_of
+from fleet.wording import first_lines
 
 from ..http.caller import PlacedUnit
 
@@ -127,6 +128,4 @@ def describe(grants: tuple[Grant, ...]) -> str:
             key = start.decode()
             shown = key if len(key) <= _SHOWN_CHARACTERS_MAX else f"{key[:_SHOWN_CHARACTERS_MAX]}..."
             entries.append(f"{shown} {'write' if WRITE in what else 'read'}{'' if is_folder else ' prefix'}")
-    if len(entries) > _SHOWN_ENTRIES_MAX:
-        entries[_SHOWN_ENTRIES_MAX:] = [f"and {len(entries) - _SHOWN_ENTRIES_MAX} more"]
-    return ", ".join(entries) or "no keys"
+    return ", ".join(first_lines(entries, _SHOWN_ENTRIES_MAX)) or "no keys"

@@ -13,6 +13,7 @@ from fleet.ingress.claims import claims_of
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.records import key_of
 from fleet.unitfile.ingress.routes import is_stream
+from fleet.wording import first_of
 from kernel.errors import BadRequest, Failed
 
 from ....ingress.messages import INGRESS, CheckMaintenance
@@ -59,9 +60,7 @@ async def _await_ingresses(call: Call, name: str, is_on: bool) -> list[str]:
         if not lagging:
             return []
         if call.actor.now() > deadline:
-            machines = ", ".join(sorted(map(call.fleet.machine_name, lagging))[:_NAMED_MAX])
-            if len(lagging) > _NAMED_MAX:
-                machines += f" and {len(lagging) - _NAMED_MAX} more"
+            machines = first_of(sorted(map(call.fleet.machine_name, lagging)), _NAMED_MAX)
             doing = "pass requests on" if is_on else "answer with the maintenance page"
             return [f"the ingress of {machines} may still {doing}; see 'argosy ingress list'"]
         await call.actor.sleep(_POLL_S)

@@ -15,6 +15,7 @@ from fleet.apps.project import NAME_CHARS_MAX
 from fleet.apps.records import APPS, AppRecord, Change, owner_of
 from fleet.records import MOVES, STATES, UNITS, Move, key_of, load_moves
 from fleet.unitfile import names
+from fleet.wording import first_of
 from kernel.errors import BadRequest, Missing
 
 from ....pace import TURN_RECORDS, Pace
@@ -142,8 +143,7 @@ async def _search(call: Call, found: Sources, units: list[str], patterns: list[s
         if machine not in logged and any(f"{unit}@{machine}" not in found.names for unit in units or patterns)
     ]
     if unsearched:
-        shown = sorted(map(fleet.machine_name, unsearched))
-        listed = ", ".join(shown[:NAMES_MAX]) + (f" and {len(shown) - NAMES_MAX} more" if shown[NAMES_MAX:] else "")
+        listed = first_of(sorted(map(fleet.machine_name, unsearched)), NAMES_MAX)
         found.notices.append(f"not searched for earlier lines, because lost or silent: {listed}")
 
 

@@ -1,0 +1,20 @@
+"""Lists and numbers as messages spell them.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+
+def first_of(names: Sequence[str], most: int, separator: str = ", ") -> str:
+    """Return ``a, b and 3 more``."""
+    return separator.join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
+
+
+def first_lines(lines: Sequence[str], most: int, kind: str = "") -> list[str]:
+    """Return the first lines, and a last one such as ``and 3 more changes`` if there are others."""
+    return [*lines[:most], f"and {len(lines) - most} more {kind}".rstrip()] if len(lines) > most else list(lines)
+
+
+def counted(count: int, one: str, many: str = "") -> str:
+    """Return ``1 day`` or ``2 days``; ``many`` is for a plural that does not just add an s."""
+    return f"{count} {one if count == 1 else many or f'{one}s'}"
