@@ -48,8 +48,8 @@ FLOORS = """
 OPERATOR_FLOORS = """
     protocol first_versions access refusals audit fleet_mirror clone_guard call hold
 
-    fleet_view locations conditions deploying reboot_deadlines route_index secret_users service_counts named_identity
-    misplaced _accepted_advice _start_order _state completion unit_index
+    fleet_view locations conditions deploying reboot_deadlines _marked_units route_index secret_users service_counts
+    named_identity misplaced _accepted_advice _start_order _state completion unit_index
 
     troubles rights _output_rights route_rights app_rights write_rights
 
@@ -101,6 +101,7 @@ ADAPTERS = {
     "kernel/unix_http.py",
 }
 PURE_KERNEL = {
+    "backoff",
     "backups",
     "boot_record",
     "findings",

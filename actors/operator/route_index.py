@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 
-from brain.store import Item
 from fleet.ingress.claims import MARK, Claim
 from fleet.records import UNITS, key_of, name_in
 from fleet.scheduling.edges import Edges
@@ -13,7 +12,7 @@ from fleet.unitfile.ingress.routes import TLS, host_of
 
 from ..ingress.route_keeper import stored_claims
 from ..pace import Pace
-from ..replica.window import scan_items
+from ._marked_units import MarkedUnits
 from .fleet_mirror import FleetMirror
 
 
@@ -27,12 +26,12 @@ class RouteIndex:
 
     def __init__(self, fleet: FleetMirror) -> None:
         self._fleet = fleet
+        self._marked = MarkedUnits(fleet, lambda record: MARK.encode() in record, self._read)
         self.reset()
 
     def reset(self) -> None:
         """Forget everything."""
-        self._unread: Iterator[tuple[bytes, Item]] | None = scan_items(self._fleet.items(UNITS))
-        self._changed: set[str] = set()
+        self._marked.mark_all()
         self._claims: dict[str, list[Claim]] = {}  # by unit
         self._hosts = Edges()  # from each unit to the hosts of its claims
         self._claimed = Edges()  # from each unit to its routes
@@ -40,26 +39,13 @@ class RouteIndex:
 
     def changed(self, prefix: bytes, key: bytes) -> None:
         """Mark a unit that has or had a route."""
-        if prefix != UNITS:
-            return
-        unit = name_in(UNITS, key)
-        item = self._fleet.items(UNITS).get(key)
-        if unit in self._claims or (item is not None and MARK.encode() in item.value):
-            self._changed.add(unit)
-        else:
-            self._changed.discard(unit)
+        if prefix == UNITS:
+            unit = name_in(UNITS, key)
+            self._marked.mark(unit, unit in self._claims)
 
     async def refresh(self, pace: Pace) -> None:
-        """Catch up with the mirror.  Several commands may do so at once, and then share the work."""
-        while self._changed or self._unread is not None:
-            if self._changed:
-                await pace.spend(self._read(self._changed.pop()))
-            elif self._unread is not None and (pair := next(self._unread, None)) is not None:
-                if MARK.encode() in pair[1].value:
-                    self._changed.add(name_in(UNITS, pair[0]))
-                await pace.count()
-            else:
-                self._unread = None
+        """Catch up with the mirror."""
+        await self._marked.catch_up(pace)
 
     def _read(self, unit: str) -> int:
         """Bring the claims of a unit up to date, and return the size of its record."""

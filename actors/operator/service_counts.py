@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Iterator
 from enum import Enum, auto
 
-from brain.store import Item
 from fleet.cluster.stalls import STALLS
 from fleet.deploy import _overlap
 from fleet.network.services import is_service
@@ -15,7 +14,7 @@ from fleet.scheduling.edges import Edges
 
 from ..network.service_records import may_serve
 from ..pace import Pace
-from ..replica.window import scan_items
+from ._marked_units import MarkedUnits
 from .fleet_mirror import FleetMirror
 
 
@@ -46,6 +45,7 @@ class ServiceCounts:
 
     def __init__(self, fleet: FleetMirror) -> None:
         self._fleet = fleet
+        self._marked = MarkedUnits(fleet, may_serve, self._read)
         self.reset()
 
     def reset(self) -> None:
@@ -55,8 +55,7 @@ class ServiceCounts:
         #: From each unit to the services that it counts for.
         self.services = Edges()
         self._shares: dict[str, list[tuple[str, Counted]]] = {}  # what each unit adds to the numbers
-        self._unread: Iterator[tuple[bytes, Item]] | None = scan_items(self._fleet.items(UNITS))
-        self._changed: set[str] = set()
+        self._marked.mark_all()
 
     def changed(self, prefix: bytes, key: bytes) -> None:
         """Mark the units that depend on a key."""
@@ -67,23 +66,11 @@ class ServiceCounts:
                 self._mark(unit)
 
     def _mark(self, unit: str) -> None:
-        item = self._fleet.items(UNITS).get(key_of(UNITS, unit))
-        if unit in self._shares or (item is not None and may_serve(item.value)):
-            self._changed.add(unit)
-        else:
-            self._changed.discard(unit)
+        self._marked.mark(unit, unit in self._shares)
 
     async def refresh(self, pace: Pace) -> None:
-        """Catch up with the mirrors. Several commands may do so at once, and then share the work."""
-        while self._changed or self._unread is not None:
-            if self._changed:
-                await pace.spend(self._read(self._changed.pop()))
-            elif self._unread is not None and (pair := next(self._unread, None)) is not None:
-                if may_serve(pair[1].value):
-                    self._changed.add(name_in(UNITS, pair[0]))
-                await pace.count()
-            else:
-                self._unread = None
+        """Catch up with the mirrors."""
+        await self._marked.catch_up(pace)
 
     def _read(self, unit: str) -> int:
         """Bring the share of a unit up to date, and return the size of its record."""
