@@ -17,6 +17,7 @@ from actors.replica.state import TICK_S
 from fleet.cluster._standby import servers
 from fleet.records import AGENTS, MACHINES, AgentRecord, MachineRecord, key_of
 from kernel.actor import Ref
+from kernel.backoff import Backoff
 from transport.handshake import GUEST, Hello
 from transport.identities import HostNet, identify
 
@@ -125,18 +126,17 @@ async def find_moved(net: HostNet, addresses: Sequence[str]) -> None:
     Without a quorum, members that have moved cannot publish their new addresses.
     """
     guest = Hello("", "", "", GUEST, 0)
-    pause = SEARCH_S_FIRST
+    pauses = Backoff(SEARCH_S_FIRST, SEARCH_S_LAST)
     while net.client_tls is not None:
-        await asyncio.sleep(pause)
+        await asyncio.sleep(pauses.take())
         if not net.lacks_links():
-            pause = SEARCH_S_FIRST
+            pauses.reset()
             continue
         unknown = sorted(set(addresses).difference(net.linked().values()))
         answers = await asyncio.gather(*(identify(address, net.client_tls, net.cluster, guest) for address in unknown))
         for address, hello in zip(unknown, answers, strict=True):
             if hello is not None and net.redirect(hello.machine, address):
                 logger.warning("--join: member %s has moved to %s", hello.machine, address)
-        pause = min(2 * pause, SEARCH_S_LAST)
 
 
 async def await_founding(raft: Ref, machine: str) -> None:

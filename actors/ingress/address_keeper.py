@@ -35,6 +35,7 @@ from fleet.steering.records import (
     Tour,
 )
 from kernel._defects import report_if_defect
+from kernel.backoff import Backoff
 from kernel.errors import ExpectedError
 
 from ..leader.leader_actor import Round
@@ -200,7 +201,7 @@ class AddressKeeper(SteeringActor):
         if error.cause is Obstacle.REFUSED:
             self._action = ("", 0.0)
             self._count_refusal(plan)
-        return _DENIED_S if error.cause is Obstacle.DENIED else min(2.0 ** min(plan.failures - 1, 10), _RETRY_S_MAX)
+        return _DENIED_S if error.cause is Obstacle.DENIED else Backoff(1.0, _RETRY_S_MAX).after(plan.failures - 1)
 
     def _count_refusal(self, plan: _Plan) -> None:
         """Pass the chosen machine over once several moves to it have failed."""

@@ -16,6 +16,7 @@ from fleet.steering.election import Candidate, is_known_to_serve
 from fleet.steering.ports import DNS_S, DnsJob, Obstacle, SteeringError
 from fleet.steering.records import DNS_SECRET, DNS_SETTINGS, DNS_STATE, STEERING, DnsSettings, DnsState
 from kernel._defects import report_if_defect
+from kernel.backoff import Backoff
 
 from ..leader.leader_actor import Round
 from .steering import FAILURES_REPORTED, SteeringActor, read_secret
@@ -119,7 +120,7 @@ class RecordKeeper(SteeringActor):
         self._applied = healthy
         self._earliest = self.now() + _PAUSE_S
         if failure is not None:
-            self._due_at = self.now() + min(_PAUSE_S * 2 ** min(self._failures - 1, 10), _CHECK_S)
+            self._due_at = self.now() + Backoff(_PAUSE_S, _CHECK_S).after(self._failures - 1)
         elif began < self._late_until or not is_complete:
             self._due_at = self.now() + DNS_S
         else:

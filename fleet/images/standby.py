@@ -13,6 +13,8 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from kernel.backoff import Backoff
+
 from ..records import BY_UPDATER, Drain
 from ..records.machines import DrainImages
 from . import names
@@ -88,7 +90,7 @@ class Standby:
 
     @property
     def _delay_s(self) -> float:
-        return min(RETRY_S * 2.0**self._delays, RETRY_S_MAX)
+        return Backoff(RETRY_S, RETRY_S_MAX).after(self._delays)
 
     # -- what machines say --------------------------------------------------------------------------
 

@@ -9,6 +9,8 @@ import hashlib
 
 from msgspec.structs import replace
 
+from kernel.backoff import Backoff
+
 from .certificates import CertificateRecord, OrderRecord
 from .issuer import AcmeError, Window
 from .records import IngressConfig
@@ -101,7 +103,7 @@ def failed(order: OrderRecord, error: AcmeError, now: float) -> OrderRecord:
     not_before = now + min(error.retry_after_s, RETRY_AFTER_S_MAX) if error.retry_after_s else 0.0
     order = replace(order, problem=" ".join(str(error).split())[:PROBLEM_CHARS_MAX], not_before=not_before)
     if not error.is_refusal:
-        pause = min(OUTAGE_S * 2 ** min(order.outages, 10), HOUR_S)
+        pause = Backoff(OUTAGE_S, HOUR_S).after(order.outages)
         return replace(order, outages=order.outages + 1, next_at=now + pause)
     return replace(
         order,

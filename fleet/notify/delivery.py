@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from kernel.backoff import Backoff
+
 from .port import Outcome
 from .records import Result, Target
 
@@ -19,7 +21,7 @@ def next_attempt_at(target: Target, test: Result | None, now: float) -> float:
         return now
     if test is not None and not test.error and last.at < test.at <= now:
         return now
-    return max(now, last.at + min(RETRY_S * 2.0 ** min(target.failures - 1, 16), RETRY_S_MAX))
+    return max(now, last.at + Backoff(RETRY_S, RETRY_S_MAX).after(target.failures - 1))
 
 
 def last_result(target: Target, test: Result | None) -> Result | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from kernel.backoff import Backoff
 from kernel.timer import Timer
 
 from ..backend import Backend
@@ -58,7 +59,7 @@ class Progress:
         self._round: list[int] = []  # the due watches that are still to be tried
         self._period: Timer | None = None
         self._retry: Timer | None = None
-        self._retry_s = RETRY_S_MIN
+        self._pauses = Backoff(RETRY_S_MIN, RETRY_S_MAX)
 
     def request(self) -> None:
         """Notify the stream once all of its watches have reached the store's present revision."""
@@ -75,7 +76,7 @@ class Progress:
 
     def resume(self) -> None:
         """Try the waiting notifications now."""
-        self._retry_s = RETRY_S_MIN
+        self._pauses.reset()
         self._try()
 
     def forget(self, ident: int) -> None:
@@ -120,8 +121,7 @@ class Progress:
         if self._requests:
             self._answer_requests()
         if (self._requests or self._due) and self._retry is None:
-            self._retry = self._backend.after(self._retry_s, self._try)
-            self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
+            self._retry = self._backend.after(self._pauses.take(), self._try)
         return False
 
     def _answer_requests(self) -> None:

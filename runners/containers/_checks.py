@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from fleet.sessions import Execute
+from kernel.backoff import Backoff
 
 from ..machine.processes import descendants, send_signal, visible_start
 from ..units import listeners
@@ -40,17 +41,16 @@ def passes_health_check(engine: Engine, container: str, interval_s: float) -> bo
 def _succeeds(engine: Engine, container: str, command: str, timeout_s: float) -> bool:
     """Wait for the end of a command, even if it cannot be killed at its timeout, so that checks never pile up."""
     deadline = time.monotonic() + timeout_s
-    pause_s = _POLL_S_MIN
+    pauses = Backoff(_POLL_S_MIN, _POLL_S_MAX)
     is_late = False
     while True:
-        time.sleep(pause_s)
+        time.sleep(pauses.take())
         is_running, pid, code = engine.entered(command)
         if not is_running:
             return bool(pid) and code == 0 and not is_late  # Without a process, it has not started.
         is_late = time.monotonic() > deadline
         if is_late and pid and visible_start(pid, container):
             send_signal([pid, *descendants(pid)], signal.SIGKILL)
-        pause_s = min(2 * pause_s, _POLL_S_MAX)
 
 
 def is_listening(container: ContainerState, ports: Sequence[int]) -> bool:

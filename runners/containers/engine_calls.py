@@ -8,6 +8,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+from kernel.backoff import Backoff
+
 from ..machine._file_writes import FileWrites
 from .engine import Engine
 from .engine_events import EngineEvents
@@ -17,23 +19,15 @@ CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
 
 
-class BackOff:
-    """Pauses between attempts to reach an engine that does not answer; each is twice as long as the one before."""
+class BackOff(Backoff):
+    """Pauses between attempts to reach an engine that does not answer."""
 
     def __init__(self, first: float = 0.2, last: float = 5.0) -> None:
-        self._first = first
-        self._last = last
-        self._next = first
+        super().__init__(first, last)
 
     async def pause(self) -> None:
         """Wait before the next attempt."""
-        pause = self._next
-        self._next = min(self._next * 2, self._last)
-        await asyncio.sleep(pause)
-
-    def reset(self) -> None:
-        """The engine answered."""
-        self._next = self._first
+        await asyncio.sleep(self.take())
 
 
 class EngineCalls:

@@ -16,6 +16,7 @@ from fleet.scheduling import volume_homes as homes
 from fleet.scheduling._ties import bound_addresses
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
+from kernel.backoff import Backoff
 
 from . import pauses, sidecars
 from ._eviction import Eviction, Takes, Urgency, awaits_image, evict
@@ -183,7 +184,7 @@ def leave_failed(turn: Pass) -> None:
             failures = view.failures(unit, RESCHEDULE_WINDOW_S)
             if failures >= spec.reschedule:
                 continue
-            if view.now < state.since + min(RESCHEDULE_S * 2**failures, RESCHEDULE_S_MAX):
+            if view.now < state.since + Backoff(RESCHEDULE_S, RESCHEDULE_S_MAX).after(failures):
                 turn.waiting.add(unit)
                 continue
             view.placements.failed_on.setdefault(unit, set()).add(machine)
