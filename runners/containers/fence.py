@@ -7,7 +7,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -18,6 +17,7 @@ from pathlib import Path
 from fleet.ingress import keepalived
 
 from ..backstop import Backstop
+from ..children import start_detached
 from ..container_guard import CURRENT_LOCK_FILE, ENDED_FILE, ENDED_MAX, LOCK_FILE, RECORDING_LOCK_FILE, FirstProcess
 from ..fence import LeaseFile, boottime
 from ..ingress.announcer import NAME as FLOATING_FOLDER
@@ -153,19 +153,11 @@ class ContainerFence:
     def _start_guard(self) -> None:
         path = self._engine_url.removeprefix("unix://")
         cut_off = Credentials(self._base).folder(FLOATING_FOLDER) / keepalived.CUT_OFF
+        command = ["-I", "-S", str(_GUARD), path, str(self._base / "lease"), self._machine, str(cut_off)]
+        variables = {"PATH": "/usr/bin:/bin", DIRECTORY_VARIABLE: str(self._base)}
         try:
-            done = subprocess.run(
-                [sys.executable, "-I", "-S", str(_GUARD), path, str(self._base / "lease"), self._machine, str(cut_off)],
-                env={"PATH": "/usr/bin:/bin", DIRECTORY_VARIABLE: str(self._base)},
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.PIPE,
-                timeout=GUARD_START_S_MAX,
-                check=False,
-                start_new_session=True,
-            )
+            status, complaint = start_detached(command, variables, GUARD_START_S_MAX)
         except subprocess.TimeoutExpired:
             raise OSError(f"the guard did not start within {GUARD_START_S_MAX:g} s") from None
-        if done.returncode != 0:
-            text = done.stderr.decode("utf-8", "replace").strip().splitlines()
-            raise OSError(f"the guard did not start: {text[-1] if text else done.returncode}")
+        if status:
+            raise OSError(f"the guard did not start: {complaint or status}")

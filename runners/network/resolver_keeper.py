@@ -12,7 +12,6 @@ import logging
 import os
 import socket
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -22,6 +21,7 @@ from fleet.network.names_table import Change, Table
 from fleet.network.port import NetworkError
 from kernel.host_port import join_host_port
 
+from ..children import python_path, start_detached
 from ..resolver.protocol import REPORT_BYTES_MAX, SOCKET_FILE, Address, Report, Settings
 from ..units.labels import DIRECTORY_VARIABLE
 from .resolver_handover import Sockets, retire
@@ -184,29 +184,17 @@ class ResolverKeeper:
                 await loop.run_in_executor(None, self._spawn, settings, [held.fileno() for held in sockets])
 
     def _spawn(self, settings: Settings, sockets: list[int]) -> None:
-        arguments = [str(self._folder), settings.dump().decode(), *map(str, sockets)]
-        search_path = os.pathsep.join([str(ROOT), *filter(None, sys.path)])  # a slot has its own packages
+        command = ["-P", "-m", "runners.resolver", str(self._folder), settings.dump().decode(), *map(str, sockets)]
+        variables = {"PYTHONPATH": python_path(), DIRECTORY_VARIABLE: str(self._base)}
         try:
             make_folder(self._folder)
-            done = subprocess.run(
-                [sys.executable, "-P", "-m", "runners.resolver", *arguments],
-                env={"PYTHONPATH": search_path, DIRECTORY_VARIABLE: str(self._base)},
-                cwd="/",
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.PIPE,
-                pass_fds=sockets,
-                timeout=START_S_MAX,
-                check=False,
-                start_new_session=True,
-            )
+            status, complaint = start_detached(command, variables, START_S_MAX, "/", sockets)
         except subprocess.TimeoutExpired:
             raise NetworkError(f"it did not start within {START_S_MAX:g} s") from None
         except OSError as error:
             raise NetworkError(f"it could not be started: {error}") from None
-        if done.returncode != 0:
-            complaint = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-            raise NetworkError(f"it did not start: {complaint or f'exit status {done.returncode}'}")
+        if status:
+            raise NetworkError(f"it did not start: {complaint or f'exit status {status}'}")
 
 
 def make_folder(folder: Path) -> None:

@@ -6,22 +6,16 @@ gets the URL on standard input, and its standard error is discarded: a traceback
 
 from __future__ import annotations
 
-import os
-import ssl
 import subprocess
-import sys
 import threading
 from collections.abc import Callable
-from pathlib import Path
 
 import msgspec
 
 from fleet.notify.heartbeat import CALL_S
 from fleet.notify.port import SEND_S, Message, Outcome, Sender
 
-ROOT = Path(__file__).parents[2]
-#: The variables of the host that the process gets, in upper or lower case.
-_PASSED = {"HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR", "PYTHONDONTWRITEBYTECODE"}
+from ..children import run_job
 
 
 class Request(msgspec.Struct):
@@ -52,16 +46,7 @@ def _start(request: Request, done: Callable[[Outcome, None], None]) -> None:
 
 def _run(request: Request) -> Outcome:
     try:
-        process = subprocess.run(
-            [sys.executable, "-P", "-m", "runners.notify"],
-            input=msgspec.json.encode(request),
-            env=child_environment(),
-            cwd="/",
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            timeout=request.seconds,
-            check=False,
-        )
+        process = run_job("runners.notify", msgspec.json.encode(request), request.seconds)
     except subprocess.TimeoutExpired:
         return Outcome(f"no answer within {request.seconds:g} s", may_have_arrived=True)
     except OSError as error:
@@ -70,14 +55,3 @@ def _run(request: Request) -> Outcome:
         return msgspec.json.decode(process.stdout, type=Outcome)
     except msgspec.DecodeError:
         return Outcome(f"the process that sends has ended with status {process.returncode}", may_have_arrived=True)
-
-
-def child_environment() -> dict[str, str]:
-    """The variables of a Python process that makes requests with credentials."""
-    variables = {name: value for name, value in os.environ.items() if name.upper() in _PASSED}
-    variables["PYTHONPATH"] = os.pathsep.join([str(ROOT), *filter(None, sys.path)])  # a slot has its own packages
-    variables["NETRC"] = os.devnull  # or requests would send the passwords in root's ~/.netrc
-    paths = ssl.get_default_verify_paths()
-    if authorities := paths.cafile or paths.capath:  # the machine's, instead of those that come with requests
-        variables["REQUESTS_CA_BUNDLE"] = authorities
-    return variables

@@ -6,12 +6,12 @@ import asyncio
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from ..backstop import Backstop
+from ..children import start_detached
 from ..machine import priority
 from ..shim.link import BUSY
 from ..units.credentials import Credentials
@@ -85,27 +85,19 @@ class Shims:
     def _start(self, unit: str, fenced: bool) -> None:
         folder = self.folder(unit)
         self._kill_leftovers(unit)
+        command = ["-I", "-S", str(_SHIM), str(folder), str(self.base / "lease") if fenced else "-"]
+        variables = {"PATH": "/usr/bin:/bin", DIRECTORY_VARIABLE: str(self.base), UNIT_VARIABLE: unit}
         try:
             folder.mkdir(parents=True, exist_ok=True)
-            done = subprocess.run(
-                [sys.executable, "-I", "-S", str(_SHIM), str(folder), str(self.base / "lease") if fenced else "-"],
-                env={"PATH": "/usr/bin:/bin", DIRECTORY_VARIABLE: str(self.base), UNIT_VARIABLE: unit},
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.PIPE,
-                timeout=SHIM_START_S_MAX,
-                check=False,
-                start_new_session=True,
-            )
+            status, complaint = start_detached(command, variables, SHIM_START_S_MAX)
         except subprocess.TimeoutExpired:
             raise TimeoutError(f"no shim of {unit} after {SHIM_START_S_MAX:g} s") from None
         except OSError as error:
             raise NotStarted(str(error)) from None
-        if done.returncode == BUSY:
+        if status == BUSY:
             raise TimeoutError(f"{unit} has a shim that does not answer yet")
-        if done.returncode != 0:
-            text = done.stderr.decode("utf-8", "replace").strip().splitlines()
-            raise NotStarted(text[-1] if text else f"exit status {done.returncode}")
+        if status:
+            raise NotStarted(complaint or f"exit status {status}")
 
     def _kill_leftovers(self, unit: str) -> None:
         self._credentials.drop(unit)

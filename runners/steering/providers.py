@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 import threading
 from collections.abc import Callable
 
@@ -15,7 +14,7 @@ from fleet.ingress.proxy import Done
 from fleet.steering.ports import DNS_S, Account, Assignment, DnsJob, Obstacle, Providers, RecordSet, SteeringError
 from fleet.steering.records import Provider
 
-from ..notify.port import child_environment
+from ..children import run_job
 from .alive import is_alive
 from .clouds import Cloud
 
@@ -81,16 +80,8 @@ def _cloud(account: Account) -> Cloud:
 def _update_records(job: DnsJob) -> list[RecordSet]:
     """Lexicon's requests have no time limit, so they are made by a process, which can be ended."""
     try:
-        process = subprocess.run(
-            [sys.executable, "-P", "-m", "runners.steering"],
-            input=msgspec.json.encode(job),
-            env=child_environment(),
-            cwd="/",
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,  # a traceback could show the credentials
-            timeout=DNS_S,
-            check=True,
-        )
+        process = run_job("runners.steering", msgspec.json.encode(job), DNS_S)
+        process.check_returncode()
     except subprocess.TimeoutExpired:
         raise SteeringError(Obstacle.UNAVAILABLE, f"the DNS provider has not answered within {DNS_S:g} s") from None
     result = msgspec.json.decode(process.stdout, type=DnsResult)
