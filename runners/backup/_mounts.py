@@ -15,12 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import cache
 
+from ..machine.linux import CLONE_NEWNS, libc
 from ..volumes.paths import open_folder, path_of
 from ._loans import Inode, Loans, Version, inode_of, version_of
 from .mirror import TREE
 from .tree import REPLACED, Entry, walk
 
-_CLONE_NEWNS = 0x20000
 #: The flags of mount(2) and umount2(2).
 _READ_ONLY = 0x1
 _REMOUNT = 0x20
@@ -32,7 +32,6 @@ _SLAVE = 0x80000
 _DETACH = 2
 #: Where the volume is mounted beside the tree.
 _SOURCE = "source"
-_libc = ctypes.CDLL(None, use_errno=True)
 
 #: Reads a folder. It must call its second argument often, which raises an exception to interrupt it.
 Reader = Callable[[str, Callable[[], None]], None]
@@ -129,7 +128,7 @@ def _mount_file(entry: Entry, version: Version, places: list[str]) -> bool:
 
 
 def _enter_namespace() -> None:
-    if _libc.unshare(_CLONE_NEWNS):
+    if libc.unshare(CLONE_NEWNS):
         raise OSError(ctypes.get_errno(), f"unshare: {os.strerror(ctypes.get_errno())}")
     _mount("", "/", _RECURSIVE | _SLAVE)
 
@@ -148,7 +147,7 @@ def _bind_privately(source: str, parent: int, name: str, undo: ExitStack) -> int
     """Mount a directory and open it. Detaching it later removes all mounts inside at once."""
     place = f"{path_of(parent)}/{name}"
     _mount(source, place, _BIND)
-    undo.callback(_libc.umount2, os.fsencode(place), _DETACH)
+    undo.callback(libc.umount2, os.fsencode(place), _DETACH)
     _mount("", place, _PRIVATE)
     folder = open_folder(name, parent)
     undo.callback(os.close, folder)
@@ -156,5 +155,5 @@ def _bind_privately(source: str, parent: int, name: str, undo: ExitStack) -> int
 
 
 def _mount(source: str, target: str, flags: int) -> None:
-    if _libc.mount(os.fsencode(source), os.fsencode(target), None, ctypes.c_ulong(flags), None):
+    if libc.mount(os.fsencode(source), os.fsencode(target), None, ctypes.c_ulong(flags), None):
         raise OSError(ctypes.get_errno(), f"mount: {os.strerror(ctypes.get_errno())}", target)

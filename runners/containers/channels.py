@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import ctypes
 import io
 import json
 import posixpath
@@ -18,13 +17,13 @@ import msgspec
 
 from fleet.sessions import PIECE_BYTES, Copy, PathKind
 
+from ..machine.linux import CLONE_NEWNET, libc
 from ..machine.processes import is_in_container
 from .engine import ADDRESS, CHANGE_S_MAX, QUERY_S_MAX, Engine, Refused
 from .uploads import received
 
 #: Seconds that a port has to accept a connection.
 CONNECT_S_MAX = 5.0
-_CLONE_NEWNET = 0x40000000
 #: Go's ``fs.ModeDir``.
 _FOLDER = 1 << 31
 
@@ -119,5 +118,5 @@ def first_connection(addresses: list[str], port: int) -> socket.socket:
 def enter_network(pid: int, container: str) -> bool:
     """Move the calling thread into the network namespace of a container; False if this host is not root."""
     with suppress(PermissionError), open(f"/proc/{pid}/ns/net", "rb") as namespace:
-        return is_in_container(pid, container) and ctypes.CDLL(None).setns(namespace.fileno(), _CLONE_NEWNET) == 0
+        return is_in_container(pid, container) and libc.setns(namespace.fileno(), CLONE_NEWNET) == 0
     return False

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import ctypes
 from functools import cache
+
+from .linux import libc
 
 #: The largest buffer that is reused; twice as many bytes may stay with a heap when they are free.
 _BUFFER_BYTES = 6 * 1024 * 1024
@@ -22,13 +23,13 @@ def reuse_large_buffers() -> None:
 
 def share_one_heap() -> None:
     """Keep glibc from giving each new thread a heap with free memory of its own. Python's threads take turns anyway."""
-    configure = getattr(ctypes.CDLL(None), "mallopt", None)  # Other C libraries may lack it.
+    configure = getattr(libc, "mallopt", None)  # Other C libraries may lack it.
     if configure is not None:
         configure(_M_ARENA_MAX, 1)
 
 
 def release_free_memory() -> None:
     """Give free pages back to the kernel. After a voter has read its log, glibc would keep 32 MiB of them for good."""
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)  # Other C libraries lack it.
+    trim = getattr(libc, "malloc_trim", None)  # Other C libraries lack it.
     if trim is not None:
         trim(0)

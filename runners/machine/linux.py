@@ -13,47 +13,56 @@ _SYS_PIDFD_GETFD = 438
 _FAN_FLAGS = 0x1 | 0x2
 _FAN_ADD_MOUNT = 0x1 | 0x10
 _FAN_MODIFY = 0x2
-_libc = ctypes.CDLL(None, use_errno=True)
+#: Kinds of namespaces.
+CLONE_NEWNS = 0x20000
+CLONE_NEWNET = 0x40000000
+#: For calls whose failure the caller handles by itself.
+libc = ctypes.CDLL(None, use_errno=True)
 
 
 def memfd_create(name: str) -> int:
     """The descriptor of a new, anonymous file in memory; raises ``OSError``."""
-    return _checked(_libc.memfd_create(name.encode(), _MFD_CLOEXEC))
+    return _checked(libc.memfd_create(name.encode(), _MFD_CLOEXEC))
 
 
 def pidfd_open(pid: int) -> int:
     """A descriptor that becomes readable when a process exits; raises ``OSError``."""
-    return _checked(_libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0))))
+    return _checked(libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0))))
 
 
 def pidfd_getfd(process: int, descriptor: int) -> int:
     """Copy a descriptor of another process, which takes the right to trace it; raises ``OSError``."""
-    return _checked(_libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_GETFD, process, descriptor, 0))))
+    return _checked(libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_GETFD, process, descriptor, 0))))
 
 
 def inotify_init() -> int:
     """The descriptor of a new instance of inotify(7), which does not block; raises ``OSError``."""
-    return _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+    return _checked(libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
 
 
 def inotify_add_watch(instance: int, path: str, mask: int) -> int:
     """Watch a file, and return the number that its events have; raises ``OSError``."""
-    return _checked(_libc.inotify_add_watch(instance, os.fsencode(path), mask))
+    return _checked(libc.inotify_add_watch(instance, os.fsencode(path), mask))
 
 
 def inotify_rm_watch(instance: int, watch: int) -> None:
     """End a watch; raises ``OSError``."""
-    _checked(_libc.inotify_rm_watch(instance, watch))
+    _checked(libc.inotify_rm_watch(instance, watch))
 
 
 def fanotify_init() -> int:
     """Return the descriptor of a new group of fanotify(7), which does not block; raises ``OSError``."""
-    return _checked(_libc.fanotify_init(_FAN_FLAGS, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC))
+    return _checked(libc.fanotify_init(_FAN_FLAGS, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC))
 
 
 def fanotify_watch_writes(group: int, path: str) -> None:
     """Report the writes through the mount that has an absolute path; raises ``OSError``."""
-    _checked(_libc.fanotify_mark(group, _FAN_ADD_MOUNT, ctypes.c_uint64(_FAN_MODIFY), -1, os.fsencode(path)))
+    _checked(libc.fanotify_mark(group, _FAN_ADD_MOUNT, ctypes.c_uint64(_FAN_MODIFY), -1, os.fsencode(path)))
+
+
+def enter_network(namespace: int) -> None:
+    """Move this thread into the network namespace that a descriptor names; raises ``OSError``."""
+    _checked(libc.setns(namespace, CLONE_NEWNET))
 
 
 def _checked(descriptor: int) -> int:

@@ -18,6 +18,7 @@ from fleet.network.port import NetworkError
 from fleet.network.ranges import SUBNET_PREFIX, bridge_address, hardware_address, probe_address
 from fleet.network.records import BRIDGE
 
+from ..machine.linux import CLONE_NEWNET, libc
 from .links import run_batch
 from .programs import PROGRAM_S_MAX
 
@@ -26,7 +27,6 @@ PROBE_PORT = 7002
 PROBE_INTERFACE = "argosy-probe"
 #: Seconds after its last use at which the probe is removed.
 IDLE_S = 60.0
-_CLONE_NEWNET = 0x40000000
 
 
 class Probe:
@@ -105,5 +105,5 @@ class Probe:
 
 
 def _enter_new_namespace() -> None:
-    if ctypes.CDLL(None, use_errno=True).unshare(_CLONE_NEWNET):
+    if libc.unshare(CLONE_NEWNET):
         raise NetworkError(f"the probe needs a network namespace: {os.strerror(ctypes.get_errno())}")

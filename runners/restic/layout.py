@@ -22,6 +22,7 @@ from msgspec import Struct
 from kernel.backups import Snapshot
 
 from ..backup.tree import Entry, walk
+from ..machine.linux import libc
 from ..volumes.attributes import attributes_of, set_attributes
 from ..volumes.paths import open_folder, path_of
 
@@ -173,7 +174,7 @@ def _copy_data(read: Callable[[int], bytes], target: int) -> None:
 
 def dig_holes(folder: int, check: Callable[[], None]) -> None:
     """Free the blocks of zeros in all files of a directory, as far as its file system can."""
-    punch = ctypes.CDLL(None).fallocate64
+    punch = libc.fallocate64
     punch.argtypes = ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64
     for entry in (one for one in walk(folder) if stat.S_ISREG(one.info.st_mode) and one.info.st_size >= len(_BLOCK)):
         with suppress(PermissionError), _closing(os.open(entry.name, os.O_RDWR, dir_fd=entry.parent)) as file:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import secrets
 import shutil
@@ -11,10 +10,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from runners.machine import linux
+
 #: The name of the namespace that has the bridge.
 HUB = "hub"
-_CLONE_NEWNET = 0x40000000
-_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class LabError(Exception):
@@ -113,17 +112,12 @@ class Network:
 @contextmanager
 def in_network(process: Path) -> Iterator[None]:
     """Make this thread's new sockets in the network namespace of a process, given by its directory in ``/proc``."""
-
-    def enter(namespace: int) -> None:
-        if _LIBC.setns(namespace, _CLONE_NEWNET):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-
     with open("/proc/thread-self/ns/net", "rb") as own, open(process / "ns" / "net", "rb") as other:
-        enter(other.fileno())
+        linux.enter_network(other.fileno())
         try:
             yield
         finally:
-            enter(own.fileno())
+            linux.enter_network(own.fileno())
 
 
 def _run(*words: str) -> None:

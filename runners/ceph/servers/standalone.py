@@ -14,6 +14,7 @@ from pathlib import Path
 from fleet.storage.daemons import Daemon
 from kernel.errors import Failed
 
+from ...machine.linux import CLONE_NEWNET, libc
 from ...machine.processes import has_ended, send_signal, start_time
 from ...network.programs import find_program
 from .config import RUN_DIRECTORY
@@ -22,7 +23,6 @@ from .offline import run_tool
 #: Seconds that a daemon has to end, or to get ready.
 WAIT_S = 600.0
 _POLL_S = 0.2
-_CLONE_NEWNET = 0x40000000
 
 
 def stop_daemons(config: Path) -> None:
@@ -49,16 +49,15 @@ def stop_daemons(config: Path) -> None:
 @contextmanager
 def isolated_network(address: str) -> Iterator[None]:
     """Move this thread, and the processes that it starts, into a network that has only this address."""
-    libc = ctypes.CDLL(None, use_errno=True)
     with open("/proc/thread-self/ns/net", "rb") as original:
-        if libc.unshare(_CLONE_NEWNET):
+        if libc.unshare(CLONE_NEWNET):
             raise Failed(f"a network namespace cannot be created: {os.strerror(ctypes.get_errno())}")
         try:
             run_tool("ip", "link", "set", "lo", "up")
             run_tool("ip", "address", "replace", f"{address}/32", "dev", "lo")
             yield
         finally:
-            libc.setns(original.fileno(), _CLONE_NEWNET)
+            libc.setns(original.fileno(), CLONE_NEWNET)
 
 
 @contextmanager
