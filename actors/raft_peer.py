@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from brain.entries import UnknownEntryError
 from brain.journal import Opened
 from brain.protocol import EXTERNAL
 from brain.raft import Config, Kind, Message, Raft, Role
@@ -370,7 +371,12 @@ class RaftPeer(Actor):
             if ready.must_sync or ready.after_sync:
                 self.log_writer.add(ready)
             if ready.committed:
-                self.applier.apply(ready.committed)
+                try:
+                    self.applier.apply(ready.committed)
+                except UnknownEntryError as error:
+                    self.actor_inbox.suspended = True  # It must neither apply later entries nor answer from its store.
+                    self.system.fatal(error)
+                    return
                 self.snapshots.save_if_due()
                 if self.replica.tick_s > self.replica.settings.tick_s:
                     self._pace_ticks()

@@ -8,29 +8,33 @@ from __future__ import annotations
 
 import zlib
 
-from . import snapshot
-from .codec import decode, decode_own
+from . import entries, snapshot
+from .codec import decode
 from .journal import Opened
 from .raft import Config
 from .raftlog import EntryKind
 from .snapshot import Meta
-from .store import Store
+from .store import Store, StoreError
 
 #: How far the revision jumps: more writes than could have been lost.
 JUMP = 1_000_000
-#: Bytes before a command in its entry: the log's time.
-STAMP_BYTES = 8
 _ALL = 1 << 62
 
 
 def replay(opened: Opened) -> tuple[Store, Config]:
-    """The state after every entry of a log, committed or not, and the last configuration in it."""
+    """The state after every entry of a log, committed or not, and the last configuration in it.
+
+    Raises :class:`UnknownEntryError` rather than return a state that lacks an entry.
+    """
     store = opened.store
     config = opened.meta.config if opened.meta is not None else Config(frozenset())
-    for _, kind, data in opened.log.entries_from(opened.log.snapshot_index + 1, _ALL):
+    first = opened.log.snapshot_index + 1
+    for index, (_, kind, data) in enumerate(opened.log.entries_from(first, _ALL), first):
         if kind == EntryKind.COMMAND:
-            stamp = int.from_bytes(data[:STAMP_BYTES], "little")
-            store.apply(stamp, decode_own(data[STAMP_BYTES:])[2:])
+            fields = entries.read(index, data)
+            result, _events = store.apply(int.from_bytes(data[: entries.STAMP_BYTES], "little"), fields[2:])
+            if type(result) is StoreError:
+                entries.check_refusal(index, fields)
         elif kind == EntryKind.CONFIG:
             config = Config.load(decode(data))
     return store, config

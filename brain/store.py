@@ -3,6 +3,7 @@
 Every peer applies every committed command here, in the same order, and must get the same result: it depends
 on nothing but the command and the state.  Commands are applied again at every start, so one that raises
 would stop all peers for good.  Therefore arguments are checked first, and a malformed command is refused.
+``entries.py`` decides whether a peer may go on after that.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ __all__ = [
     "TreeNote",
     "is_well_formed",
     "prefix_end",
+    "refusal_of",
 ]
 
 logger = logging.getLogger("argosy.store")
@@ -65,11 +67,9 @@ class Store(Keyspace):
         before = self.revision
         name = command[0] if command else ""
         known = COMMANDS.get(name) if type(name) is str else None
-        if known is None:
-            return StoreError("unknown_command", f"no command is named {name!r}"), []
         arguments = command[1:]
-        if not known.accepts(arguments):
-            return StoreError("malformed", f"{name}: the arguments are not what this command takes"), []
+        if known is None or not known.accepts(arguments):
+            return refusal_of(command), []
         try:
             result = known.function(self, *arguments)
         except StoreError as error:
@@ -113,6 +113,15 @@ def is_well_formed(value: Any) -> bool:
     return handler is not None and handler.accepts(value[1:])
 
 
+def refusal_of(command: list[Any]) -> StoreError:
+    """Return the error for a command that is not well formed."""
+    name = command[0] if command else ""
+    if type(name) is str and name in COMMANDS:
+        return StoreError("malformed", f"{name}: the arguments are not what this command takes")
+    return StoreError("unknown_command", f"no command is named {name!r}")
+
+
+#: Logs of earlier releases are applied with this table, so no command and no form of its arguments may ever leave it.
 COMMANDS: dict[str, CommandHandler] = {
     commands.PUT: CommandHandler(kv.put, (data, optional(data), optional(number)), 1),
     commands.DELETE: CommandHandler(kv.delete, (data, optional(data), flag), 2),

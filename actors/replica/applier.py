@@ -5,10 +5,7 @@ A part of the Raft peer.
 
 from __future__ import annotations
 
-import logging
-
-from brain import commands
-from brain.codec import decode_own
+from brain import commands, entries
 from brain.raftlog import Entry, EntryKind
 from brain.store import Event, StoreError
 from kernel._defects import report_if_defect
@@ -18,8 +15,6 @@ from .proposals import STAMP, Proposals
 from .reads import Reads
 from .state import Replica
 from .watches import Watches
-
-logger = logging.getLogger("argosy.raft")
 
 
 class Applier:
@@ -33,13 +28,16 @@ class Applier:
         self._expiry = expiry
 
     def apply(self, committed: list[tuple[int, Entry]]) -> None:
-        """Apply one or more entries in order; Raft, waiting reads and watches learn of them together."""
+        """Apply one or more entries in order; Raft, waiting reads and watches learn of them together.
+
+        After an :class:`UnknownEntryError`, no further entry may be applied.
+        """
         raft = self._replica.raft
         log = raft.log
         events: list[Event] = []
         for index, (term, kind, data) in committed:
             if kind == EntryKind.COMMAND:
-                events += self._run(data)
+                events += self._run(index, data)
             elif kind == EntryKind.CONFIG:
                 raft.apply_config(data)
             elif kind == EntryKind.EMPTY:
@@ -51,22 +49,17 @@ class Applier:
         if events:
             self._watches.notify(events)
 
-    def _run(self, data: bytes) -> list[Event]:
+    def _run(self, index: int, data: bytes) -> list[Event]:
         """Run one command; returns its events."""
         (now_ms,) = STAMP.unpack_from(data)
-        try:
-            entry = decode_own(data[STAMP.size :])
-            origin = entry[0]
-            seq = entry[1]
-        except Exception as error:  # invalid bytes can make the decoder raise anything
-            report_if_defect(error)
-            logger.exception("a log entry cannot be decoded; every peer skips it")
-            return []
-        command = entry[2:]
+        fields = entries.read(index, data)
+        command = fields[2:]
         result, events = self._replica.store.apply(now_ms, command)
         if type(result) is dict and commands.name_of(command) == commands.LEASE_GRANT and self._replica.leads:
             self._expiry.arm(commands.LeaseGrantView(command).lease)
-        elif type(result) is StoreError and result.code == "fault" and result.__cause__ is not None:
-            report_if_defect(result.__cause__)
-        self._proposals.applied(origin, seq, result)
+        elif type(result) is StoreError:
+            entries.check_refusal(index, fields)
+            if result.code == "fault" and result.__cause__ is not None:
+                report_if_defect(result.__cause__)
+        self._proposals.applied(fields[0], fields[1], result)
         return events

@@ -6,20 +6,23 @@ leader's first entry is applied: then the earlier one can no longer commit it, s
 
 from __future__ import annotations
 
+import logging
 import struct
 from collections import deque
 from hashlib import blake2b
 from typing import Any, Final
 
-from brain import auth, commands
-from brain.codec import decode, encode, shortened
+from brain import auth, commands, entries
+from brain.codec import decode, decode_own, encode, shortened
 from brain.raft import ProposalDroppedError
-from brain.store import StoreError
+from brain.store import StoreError, is_well_formed, refusal_of
 from kernel.mailbox import Promise
 
 from .messages import NO_LEADER, NO_SPACE, OVERLOADED, TIMED_OUT, TOO_LARGE, Forward, Propose, ReplicaError
 from .state import Replica, Runtime
 from .timeouts import timed_out
+
+logger = logging.getLogger("argosy.raft")
 
 #: Begins each command's log entry: the log time in milliseconds.
 STAMP: Final = struct.Struct("<Q")
@@ -75,7 +78,7 @@ class Proposals:
     def __init__(self, replica: Replica, runtime: Runtime, origin: str) -> None:
         self._replica = replica
         self._runtime = runtime
-        self._origin = origin
+        self._origin = entries.CHECKED + origin[1:]
         self._next_seq = 1
         self._pending: dict[int, _Pending] = {}
         self._unsent: deque[int] = deque()
@@ -98,7 +101,7 @@ class Proposals:
         except ValueError as error:  # refused here, because every peer must be able to read the log
             promise.fail(ReplicaError("malformed", f"the command is not plain data: {error}"))
             return promise
-        refusal = self._refusal(message, len(command))
+        refusal = self._malformed(message.command, command) or self._refusal(message, len(command))
         if refusal is not None:
             promise.fail(refusal)
             return promise
@@ -108,6 +111,13 @@ class Proposals:
             self._runtime.kick()
         self._unsent.append(seq)
         return promise
+
+    def _malformed(self, command: list[Any], encoded: bytes) -> StoreError | None:
+        """Refuse what this version cannot apply. In the log, it would stop every peer."""
+        if is_well_formed(command):
+            return None
+        as_logged = decode_own(encoded)[2:]  # Tuples have become lists.
+        return None if is_well_formed(as_logged) else refusal_of(as_logged)
 
     def _refusal(self, message: Propose, size: int) -> ReplicaError | StoreError | None:
         replica = self._replica
@@ -130,7 +140,7 @@ class Proposals:
             return ReplicaError(NO_LEADER, f"this peer does not lead in term {message.term}")
         return None
 
-    def applied(self, origin: str, seq: int, result: Any) -> None:
+    def applied(self, origin: Any, seq: Any, result: Any) -> None:
         """Return a command's result to its caller, if it was proposed on this peer."""
         pending = self._pending.pop(seq, None) if origin == self._origin else None
         if pending is None:
@@ -234,7 +244,10 @@ class Proposals:
         if len(self._forwarded) >= PENDING_MAX:
             raise ReplicaError("not_taken", f"pending_max: {PENDING_MAX} commands are waiting already")
         for command in message.commands:  # a frame may arrive twice
-            decode(command)  # raises if it is malformed: every peer must be able to read the log
+            fields = decode(command)  # raises if it is malformed: every peer must be able to read the log
+            if entries.is_of_later_version(fields):
+                logger.error("a member has forwarded a command that this version does not know; it is dropped")
+                continue
             digest = blake2b(command, digest_size=32).digest()  # the commands themselves may take gigabytes
             if digest not in self._taken:
                 self._taken[digest] = None

@@ -12,6 +12,7 @@ from typing import Any
 
 from actors.replica.messages import ForwardedChange
 from brain import commands
+from brain.entries import UnknownEntryError
 from brain.journal import Journal
 from brain.protocol import EXTERNAL, Config
 from brain.restore import refound, replay
@@ -86,7 +87,7 @@ def read_state(folder: Path, membership: Membership) -> tuple[Store, Config]:
         if not (folder / "raft").exists() and (folder / "raft.new").exists():  # interrupted between two renames
             os.replace(folder / "raft.new", folder / "raft")
         store, config = replay(Journal(_ReadOnlyDisk(folder / "raft")).open())
-    except (DamagedLogError, OSError) as error:
+    except (DamagedLogError, UnknownEntryError, OSError) as error:
         raise HostError(f"the state cannot be read: {error}") from None
     if membership.machine not in dict(config.info):
         raise HostError("this host is not a member in its own log")

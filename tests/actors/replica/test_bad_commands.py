@@ -37,13 +37,16 @@ def test_an_unreadable_command_is_refused_and_no_peer_fails(command: list[Any]) 
 
 
 def test_a_malformed_command_is_refused_and_no_peer_fails() -> None:
-    """It can be decoded but has wrong arguments, so every peer refuses it when it is applied."""
+    """It can be decoded but has wrong arguments, so no peer could apply it."""
     cluster = Cluster("abc")
     with cluster.world:
         cluster.until(lambda: any(cluster.leads(name) for name in "abc"), "no leader")
         [leader] = [name for name in "abc" if cluster.leads(name)]
-        for command in (["put", b"k"], ["put", 1, 2], ["nonsense"], ["compact", "now"]):
-            bad = cluster.ref(leader).ask(Propose(command, 2.0), block=False)
-            cluster.world.run(0.5)
-            assert bad.error is not None
+        for command in (["put", b"k"], ["put", 1, 2], ["nonsense"], [], [7], ["compact", "now"]):
+            for name in "abc":
+                last = cluster.raft(leader).log.last_index
+                bad = cluster.ref(name).ask(Propose(command, 2.0), block=False)
+                cluster.world.run(0.5)
+                assert bad.error.code in ("malformed", "unknown_command")
+                assert cluster.raft(leader).log.last_index == last
         assert [cluster.ref(name)._mailbox.restarts for name in "abc"] == [0, 0, 0]
