@@ -62,7 +62,11 @@ class HttpServer(Clients):
         """Open a Unix socket to which root and this process's user may connect; raises ``OSError``."""
         listening = bind(path)
         loop = asyncio.get_running_loop()
-        self._servers.append(await loop.create_unix_server(lambda: Connection(self), sock=listening, backlog=1024))
+        # The cleanup would look at the socket's address, which names a descriptor that may be another file by now.
+        server = await loop.create_unix_server(
+            lambda: Connection(self), sock=listening, backlog=1024, cleanup_socket=False
+        )
+        self._servers.append(server)
 
     def close(self) -> None:
         """Close all listeners and connections."""

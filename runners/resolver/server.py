@@ -48,7 +48,9 @@ class Server:
         """Serve until the host process says to exit, or its directory is removed."""
         loop = asyncio.get_running_loop()
         host = self._answering.host
-        servers = [await asyncio.start_unix_server(host.serve, sock=control, limit=CHANGE_BYTES_MAX)]
+        servers = [
+            await asyncio.start_unix_server(host.serve, sock=control, limit=CHANGE_BYTES_MAX, cleanup_socket=False)
+        ]
         for listener, udp, tcp in zip(self._settings.listeners, sockets[::2], sockets[1::2], strict=True):
             udp.setblocking(False)
             loop.add_reader(udp, self._read, listener, udp)
