@@ -102,10 +102,14 @@ def install_previous(folder: Path, commit: str = PREVIOUS) -> Path:
     return folder
 
 
+def is_earlier(search_path: Path | str) -> bool:
+    """Return whether a source tree, or a value of ``PYTHONPATH``, holds an earlier release."""
+    return any(Path(folder, _MARK).exists() for folder in str(search_path).split(os.pathsep) if folder)
+
+
 def python_for(search_path: Path | str) -> str:
     """Return the interpreter for a source tree, or for a value of ``PYTHONPATH``."""
-    folders = filter(None, str(search_path).split(os.pathsep))
-    return str(earlier_python()) if any(Path(folder, _MARK).exists() for folder in folders) else sys.executable
+    return str(earlier_python()) if is_earlier(search_path) else sys.executable
 
 
 @functools.cache

@@ -13,6 +13,7 @@ from typing import Any, Self
 
 from cli.session import ClientSession
 
+from ..previous import is_earlier
 from ..waiting import PATIENCE_S, wait_until
 from . import exits
 from .cluster import argosy_command, environment, output_of, port_offset, processes_of, run_argosy
@@ -129,8 +130,8 @@ class Hosts:
         return str(self.folder / "h1" / "context.toml"), ",".join(map(self.address, (1, 2, 3)))
 
     def _poll(self, *words: str) -> Any:
-        """What a command prints with ``--json``; None if no host answers."""
-        if words not in _POLLED:
+        """What a command prints with ``--json``; None if no host answers.  An earlier release asks its own hosts."""
+        if words not in _POLLED or is_earlier(os.environ.get("PYTHONPATH", "")):
             done = self.argosy("--timeout", "5", *words, "--json")
             return json.loads(done.stdout) if done.returncode == 0 else None
         session = ClientSession(*self._where(), timeout=5.0)

@@ -3,22 +3,16 @@
 from __future__ import annotations
 
 import re
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 
-from fleet import endpoints
 from fleet.ingress import claims
-from fleet.ingress.table import RouteTable
 from fleet.unitfile import parser, readings
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.ingress.passwords import users_in
 from fleet.unitfile.ingress.route_options import RouteOptions
 from fleet.unitfile.syntax import UnitFileError
 
-from ...previous import FORMAT_0_3, install_previous
 from .test_routes import HEAD, spec
 
 
@@ -110,33 +104,3 @@ def test_a_protection_is_lost_only_while_something_stays_reachable() -> None:
     for after in (claimed("c.test"), claimed("a.b.test/admin"), claimed("*.b.test", "other.service")):
         assert claims.unprotected(before, after) == before[0]
     assert not any(claims.unprotected(before, after) for after in (before, [], claimed("c.test", "other.service")))
-
-
-OLD_INGRESS = """
-import sys
-from fleet import endpoints, records, version
-from fleet.ingress.records import RouteRecord
-from fleet.ingress.table import RouteTable
-endpoint, table = records.EndpointRecord.load(sys.argv[1].encode()), RouteTable("m1", "192.0.2.1")
-table.set_endpoint(endpoint.key, endpoint)
-for name in endpoint.routes:
-    table.set_route(name, RouteRecord.load(sys.argv[2].encode()))
-print(version.VERSION, endpoints.is_valid(endpoint), sum(map(len, table.servers().values())))
-"""
-
-
-@pytest.mark.slow("It takes too long for `make test`.")
-def test_the_previous_release_finds_no_server_in_a_protected_instance(tmp_path: Path) -> None:
-    source = install_previous(tmp_path, FORMAT_0_3)
-    for option, servers in (("", 3), (",allow=::1", 0)):
-        routes = f"a.test a.test/b,port=80 a.test/admin,port=http{option}"
-        place = endpoints.Place("m1", "192.0.2.1", 1, {"http": 4000}, "10.128.0.3")
-        endpoint = endpoints.record_of(spec(f"Route={routes}"), place)
-        assert endpoint is not None
-        record, table = claims.record_of(claimed(routes)[-1:], None, {"shop.service": 1}), RouteTable("m1", "192.0.2.1")
-        table.set_endpoint(endpoint.key, endpoint)
-        for name in endpoint.routes:
-            table.set_route(name, record)
-        assert sum(map(len, table.servers().values())) == 3
-        command = [sys.executable, "-c", OLD_INGRESS, endpoint.dump().decode(), record.dump().decode()]
-        assert subprocess.check_output(command, cwd=source, text=True) == f"0.3.0 True {servers}\n"

@@ -18,10 +18,11 @@ from fleet.unitfile import parser
 from host.snapshot_source import read_source
 
 from ... import docker_compose
-from ...previous import FORMAT_0_3, FORMAT_0_4, install_previous
+from ...previous import FORMAT_0_3, FORMAT_0_4
 from ...waiting import wait_until
 from ..network import images
 from ..network.site import ENGINE, Site, missing, running_site
+from ..updates.older_site import older_site
 from .project import Project
 
 _MISSING = missing()
@@ -39,11 +40,28 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """A voter and an agent; the client's engine has the image ``localhost/box:1``."""
     docker_compose.program()
     with running_site(tmp_path_factory.mktemp("meanings"), 1, 1) as made:
-        made.client.start_engine(ENGINE)
-        with closing(made.client.engine()) as engine:
-            engine.import_image_from_data(images.archive(images.MUSL), "busybox-files")
-            list(engine.build(fileobj=io.BytesIO(BOX.encode()), tag="localhost/box:1", network_mode="none", rm=True))
+        build_box(made)
         yield made
+
+
+def build_box(site: Site) -> None:
+    site.client.start_engine(ENGINE)
+    with closing(site.client.engine()) as engine:
+        engine.import_image_from_data(images.archive(images.MUSL), "busybox-files")
+        list(engine.build(fileobj=io.BytesIO(BOX.encode()), tag="localhost/box:1", network_mode="none", rm=True))
+
+
+@pytest.fixture(scope="module")
+def upgraded(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Project]]:
+    """Two applications that the commit in the ``indirect`` parameter has deployed, on a host of this version."""
+    with older_site(tmp_path_factory.mktemp("upgraded"), request.param) as site:
+        build_box(site)
+        projects = {name: Project(site, name) for name in ("run-once", "earlier")}
+        (projects["earlier"].folder / "data/config.php").chmod(0o600)
+        for project in projects.values():
+            project.deploy()
+        site.upgrade()
+        yield projects
 
 
 def test_a_new_migration_is_applied_before_the_new_code_runs(site: Site) -> None:
@@ -221,11 +239,25 @@ def restart_of(site: Site, unit: str) -> str:
     return parser.load(f"{unit}.service", site.ok("unit", "cat", unit))[0].restart
 
 
-@pytest.mark.parametrize(("commit", "restart"), [(FORMAT_0_3, "no"), (FORMAT_0_4, "always"), ("", "on-failure")])
-def test_an_application_keeps_the_kind_that_it_was_deployed_as(site: Site, commit: str, restart: str) -> None:
-    project = Project(site, "run-once", f"once-{restart}")
-    project.deploy(**{"PYTHONPATH": str(install_previous(site.folder / commit, commit))} if commit else {})
-    project.variables.clear()
+def test_a_new_application_keeps_its_kind(site: Site) -> None:
+    project = Project(site, "run-once")
+    project.deploy()
+    assert_keeps_kind(project, "on-failure")
+
+
+@pytest.mark.parametrize(
+    ("upgraded", "restart"),
+    [(FORMAT_0_3, "no"), (FORMAT_0_4, "always")],
+    ids=["0.3.0", "0.4.0"],
+    indirect=["upgraded"],
+    scope="module",
+)
+def test_an_application_keeps_the_kind_that_it_was_deployed_as(upgraded: dict[str, Project], restart: str) -> None:
+    assert_keeps_kind(upgraded["run-once"], restart)
+
+
+def assert_keeps_kind(project: Project, restart: str) -> None:
+    site = project.site
     assert restart_of(site, f"{project.name}-import") == restart
     with (project.folder / "compose.yaml").open("r+") as file:
         text = file.read().replace("services:", "services:\n  web: {image: 'localhost/box:1', restart: always}")
@@ -236,13 +268,13 @@ def test_an_application_keeps_the_kind_that_it_was_deployed_as(site: Site, commi
     site.ok("app", "remove", project.name)
 
 
-@pytest.mark.parametrize(("commit", "name"), [(FORMAT_0_3, "third"), (FORMAT_0_4, "fourth")])
+@pytest.mark.parametrize("upgraded", [FORMAT_0_3, FORMAT_0_4], ids=["0.3.0", "0.4.0"], indirect=True)
 def test_an_operator_deploys_what_an_administrator_deployed_with_an_earlier_release(
-    site: Site, commit: str, name: str
+    upgraded: dict[str, Project],
 ) -> None:
-    project, context = Project(site, "earlier", name), str(site.folder / f"{name}.toml")
-    (project.folder / "data/config.php").chmod(0o600)
-    project.run(0, "deploy", PYTHONPATH=str(install_previous(site.folder / commit, commit)))
+    project = upgraded["earlier"]
+    site, name = project.site, project.name
+    context = str(site.folder / f"{name}.toml")
     site.ok("access", "grant", name, "--role", "operator", "--app", name, "--out", context)
     assert "nothing to change" in project.run(0, "deploy", ARGOSY_CONTEXT=context)
     for edition in "23":

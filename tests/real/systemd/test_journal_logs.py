@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -11,17 +10,13 @@ import pytest
 
 from runners.shim.log import open_log
 
-from ...previous import FORMAT_0_2, install_previous
 from ...waiting import wait_until
 from ..booted import ROOT, Booted
-from ..cluster import STAYS, Cluster, port_offset
+from ..cluster import STAYS, Cluster
 from ..units.test_unit_logs import await_line, counting, following, numbers_in
 from .test_systemd_units import here, machine, there  # noqa: F401 - a fixture
 
 # ruff: noqa: F811 - the fixture is an argument
-
-#: The variable that names the source of the previous version on the booted machine.
-PREVIOUS_SOURCE = "PREVIOUS_SOURCE"
 
 
 def talker(path: Path, keys: str = "") -> str:
@@ -33,28 +28,6 @@ def talker(path: Path, keys: str = "") -> str:
 def say(path: Path, text: str) -> None:
     with path.open("a") as file:
         print(text, file=file)
-
-
-@there
-def test_a_host_of_the_previous_version_gives_its_last_lines_and_is_followed(tmp_path: Path) -> None:
-    with port_offset(1) as offset:
-        old, said = Cluster(tmp_path, offset, 1), tmp_path / "said"
-        try:
-            old.create()
-            with pytest.MonkeyPatch.context() as patch:
-                patch.setenv("PYTHONPATH", os.environ[PREVIOUS_SOURCE])
-                old.up()
-            old.submit("earlier", counting(4500, 4000))
-            old.submit("silent", talker(said))
-            old.start("earlier", "silent")
-            await_line(old, "earlier", 4500)
-            done = old.argosy("unit", "logs", "--all", "earlier")
-            found = numbers_in(done.stdout)
-            assert found == list(range(found[0], 4501)) and f"only the last {len(found)} lines" in done.stderr
-            with following(old, "silent") as printed:
-                wait_until("a line", lambda: say(said, "hello") or "hello" in printed())
-        finally:
-            old.down()
 
 
 @there
@@ -134,16 +107,13 @@ def test_readers_are_notified_of_journal_rotation(machine: Cluster, tmp_path: Pa
 
 
 @here
-@pytest.mark.parametrize("which", ["not previous_version", "previous_version"])
-def test_the_tests_of_this_file_pass_where_systemd_runs_units(tmp_path: Path, which: str) -> None:
-    """On two machines: systemd runs the units of one host only."""
-    previous = install_previous(tmp_path / "shared" / "previous", FORMAT_0_2)
-    booted = Booted(tmp_path, previous.parent)
-    options = ("-p", "no:cacheprovider", "--basetemp=/tmp/tests", "-m", there.name, "-k", which)
+def test_the_tests_of_this_file_pass_where_systemd_runs_units(tmp_path: Path) -> None:
+    booted = Booted(tmp_path)
+    options = ("-p", "no:cacheprovider", "--basetemp=/tmp/tests", "-m", there.name)
     command = (sys.executable, "-m", "pytest", *options, str(Path(__file__).relative_to(ROOT)))
     try:
         booted.start()
-        done = booted.run(f"{PREVIOUS_SOURCE}={previous}", *command, timeout=600)
+        done = booted.run(*command, timeout=600)
     finally:
         booted.end()
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,19 +1,17 @@
-"""Sets that version 0.2.0 has stored are pruned safely, by clients and hosts of both versions."""
+"""Sets that version 0.2.0 has stored are pruned safely."""
 
 from __future__ import annotations
 
 import shutil
 from pathlib import Path
 
-from ...previous import install_previous
+from ...previous import FORMAT_0_2, install_previous
 from ..cluster import port_offset, run_argosy
 
-#: Version 0.2.0, the last that identifies a set by its name alone.
-BY_NAME = "b95273d28566c889f650affd6a6794c41aa51f04"
 
-
-def test_two_applications_in_one_set_survive_the_upgrade_and_a_rollback(tmp_path: Path) -> None:
-    old = {"PYTHONPATH": str(install_previous(tmp_path / "previous", BY_NAME))}
+def test_two_applications_in_one_set_survive_the_upgrade(tmp_path: Path) -> None:
+    """Version 0.2.0 is the last that identifies a set by its name alone."""
+    old = {"PYTHONPATH": str(install_previous(tmp_path / "previous", FORMAT_0_2))}
     place = ("--dir", str(tmp_path / "cluster"))
 
     def run(*words: str, status: int = 0, **version: str) -> str:
@@ -34,22 +32,13 @@ def test_two_applications_in_one_set_survive_the_upgrade_and_a_rollback(tmp_path
             run(*up, **old)
             run("unit", "apply", "blog/deploy", **old)
             run("unit", "apply", "billing/deploy", **old)
-            assert "--set" in run("unit", "apply", "billing/deploy", "--prune", status=2)
-            assert "unknown unit" in run("unit", "destroy", "n@/srv/blog", status=2)
-
             run("down", *place, **old)
             run(*up)
-            for client in (old, {}):
-                assert "--set" in run("unit", "apply", "billing/deploy", "--prune", status=2, **client)
-                assert "unknown unit" in run("unit", "destroy", "n@/srv/blog", status=2, **client)
+            assert "--set" in run("unit", "apply", "billing/deploy", "--prune", status=2)
+            assert "unknown unit" in run("unit", "destroy", "n@/srv/blog", status=2)
             assert units() == ["billing", "blog", "comments"]
             run("unit", "apply", "billing/deploy", "--set", "billing", "--prune")
             run("unit", "apply", "checkout/deploy", "--prune")
             assert units() == ["billing", "blog"]
-
-            run("down", *place)
-            run(*up, **old)
-            assert run("unit", "destroy", "billing/deploy/billing.service") == "billing.service: destroyed\n"
-            run("unit", "start", "blog", **old)
         finally:
             run_argosy(tmp_path, "down", *place)

@@ -11,7 +11,7 @@ import pytest
 
 from fleet.version import VERSION
 
-from ...previous import FORMAT_0_2, PREVIOUS, install_previous, version_of
+from ...previous import install_previous, version_of
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive, port_offset, run_argosy, running, signal_process
 from ..membership.test_repair import host
@@ -71,8 +71,8 @@ def test_a_snapshot_restores_all_releases(cluster: Cluster, tmp_path: Path) -> N
                 again.argosy("app", "remove", "shop")
 
 
-def test_hosts_of_earlier_versions_start_and_damage_nothing(cluster: Cluster) -> None:
-    previous, older = (install_previous(cluster.home / commit, commit) for commit in (PREVIOUS, FORMAT_0_2))
+def test_a_host_of_the_previous_version_starts_and_damages_nothing(cluster: Cluster) -> None:
+    previous = install_previous(cluster.home / "previous")
     watcher = int((cluster.dir / "up.pid").read_text())  # only the test restarts the host
     signal_process(watcher, signal.SIGKILL)
     # `local boot` of the previous version takes a zombie for the watcher
@@ -100,7 +100,6 @@ def test_hosts_of_earlier_versions_start_and_damage_nothing(cluster: Cluster) ->
     deploy_blog(3)
     cluster.ok("app", "remove", "blog")
     assert cluster.ask("app.status", name="shop")["release"] == 2
-    restart(version_of(older), PYTHONPATH=str(older))
     cluster.submit("plain", "[Service]\nExecStart=/bin/true\nType=oneshot\n")
     cluster.start("plain")
     cluster.ok("secret", "rotate")

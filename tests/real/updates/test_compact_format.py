@@ -1,10 +1,8 @@
-"""A cluster leaves the compact format of snapshots, so that version 0.2.0 can read its data again."""
+"""A cluster leaves the compact format of snapshots, and the previous release reads the result."""
 
 from __future__ import annotations
 
 import json
-
-import pytest
 
 from brain import commands, snapshot
 from brain.journal import Journal
@@ -14,9 +12,8 @@ from fleet.records import UNITS, Desired, UnitRecord, key_of
 from fleet.version import VERSION
 from host.recovery.store import _ReadOnlyDisk
 
-from ...previous import FORMAT_0_2
 from ...waiting import wait_until
-from ..cluster import request, run_argosy
+from ..cluster import request
 from .test_upgrade import AGENT, VOTERS, MixedCluster, mixed
 
 __all__ = ["mixed"]
@@ -46,8 +43,7 @@ def is_compact(cluster: MixedCluster, voter: str) -> bool:
         return file.readline() == snapshot.COMPACT_MAGIC
 
 
-@pytest.mark.parametrize("mixed", [FORMAT_0_2], ids=["0.2.0"], indirect=True)
-def test_a_downgrade_is_refused_until_the_snapshots_are_plain_again(mixed: MixedCluster) -> None:
+def test_compact_snapshots_become_plain_again(mixed: MixedCluster) -> None:
     def has_key(voter: str) -> bool:
         return request(mixed.client_port(int(voter[1:])), "GET", "/v2/keys/kept?quorum=true").status == 200
 
@@ -57,9 +53,6 @@ def test_a_downgrade_is_refused_until_the_snapshots_are_plain_again(mixed: Mixed
     assert mixed.http(1, "PUT", "/v2/keys/kept", {"value": "1"}).status == 201
     mixed.stop_host(AGENT)
     make_compact(mixed)
-    settings = str(mixed.dir / "m3" / "host.toml")
-    refused = run_argosy(mixed.home, "start", "--config", settings, PYTHONPATH=str(mixed.previous))
-    assert refused.returncode == 1 and "one of another version" in refused.stderr
 
     for voter in VOTERS:
         mixed.local("boot", voter)

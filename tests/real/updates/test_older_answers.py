@@ -1,10 +1,9 @@
-"""The commands read the answers of real hosts of 0.7.0, and ``--json`` prints what the client of 0.7.0 prints."""
+"""The commands read the answers of real hosts of the previous release, and ``--json`` prints what its client prints."""
 
 from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +15,7 @@ from actors.operator.verbs import ingress, lock, secret, unit, volume
 from cli.main import cli
 from cli.session import ClientSession
 
-from ...previous import FORMAT_0_7, install_previous
+from ...previous import install_previous, python_for, version_of
 from ..cluster import environment, output_of, running
 
 UNIT = (
@@ -59,8 +58,6 @@ REPLAY = """
 import json, sys, msgspec
 from click.testing import CliRunner
 from cli import main, session
-from fleet.version import VERSION
-assert VERSION == "0.7.0"
 for words, answers in msgspec.msgpack.decode(sys.stdin.buffer.read()):
     session.ClientSession.try_ask = lambda self, verb, timeout=None, **args: answers[verb]
     print(json.dumps(CliRunner().invoke(main.cli, words, catch_exceptions=False).stdout))
@@ -84,8 +81,10 @@ def check_steps(session: ClientSession, volume_name: str) -> None:
     assert session.fetch(lock.RELEASE.query(machine="somebody", token=grant.token)).released
 
 
-def test_commands_read_hosts_of_0_7_and_print_the_same_json(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    previous = install_previous(tmp_path / "previous", FORMAT_0_7)
+def test_commands_read_hosts_of_the_previous_release_and_print_the_same_json(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    previous = install_previous(tmp_path / "previous")
     project = tmp_path / "shop"
     project.mkdir()
     (project / "db.service").write_text(UNIT)
@@ -111,7 +110,7 @@ def test_commands_read_hosts_of_0_7_and_print_the_same_json(tmp_path: Path, monk
     recordings = []
     outputs = []
     with running(tmp_path, machines=2) as cluster:
-        assert {row["argosy"] for row in cluster.ask("machine.list")} == {"0.7.0"}
+        assert {row["argosy"] for row in cluster.ask("machine.list")} == {version_of(previous)}
         assert "release 1 of shop is live" in run("app", "deploy", str(project))
         assert "BEGIN CERTIFICATE" in run("cluster", "authority")
         assert "security updates are disabled" in run("machine", "updates", "disable")
@@ -127,7 +126,7 @@ def test_commands_read_hosts_of_0_7_and_print_the_same_json(tmp_path: Path, monk
             recordings.append((words, dict(answers)))
 
     replayed = subprocess.check_output(
-        [sys.executable, "-c", REPLAY],
+        [python_for(previous), "-c", REPLAY],
         input=msgspec.msgpack.encode(recordings),
         cwd=previous,
         env=environment(cluster.home),

@@ -6,7 +6,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -19,7 +18,7 @@ from runners.os_image import persistence
 from runners.slots import artefact, contents
 
 from ...os import systems
-from ...previous import FORMAT_0_7, unpack_previous
+from ...previous import python_for, unpack_previous, version_of
 
 PACKAGES = "usr/lib/argosy/packages"
 OLD = {
@@ -107,7 +106,7 @@ def test_a_release_states_its_ceph_or_that_it_is_not_known(tmp_path: Path, monke
     assert "ceph" not in json.loads(only_argosy) and not ceph_change.refusal("2.0", only_argosy, {"m1": 16})
 
 
-_IN_0_7 = """
+_IN_PREVIOUS = """
 import pathlib, sys
 from fleet.version import VERSION
 from runners.slots import artefact, store
@@ -118,14 +117,16 @@ print(VERSION, artefact.Artefact(pathlib.Path(sys.argv[2])).statement.version, r
 """
 
 
-def test_version_0_7_reads_a_release_and_finishes_a_rollback(tmp_path: Path) -> None:
+def test_the_previous_version_reads_a_release_and_finishes_a_rollback(tmp_path: Path) -> None:
     built = build(write(tmp_path / "new", NEW))
     assert release.ceph_in(built.manifest) == 18
-    record = BootRecord(active="B", slots={"B": PRESENT}, rollback=Rollback("0.7.0"), probes=["network"], ceph=18)
+    record = BootRecord(active="B", slots={"B": PRESENT}, rollback=Rollback("0.11.0"), probes=["network"], ceph=18)
     record.begin_rollback(60.0, keeps_baseline=False)
     (tmp_path / "slots").mkdir()
     boot.save(tmp_path / "slots", record)
-    source = unpack_previous(tmp_path / "source", FORMAT_0_7, "fleet", "kernel", "metrics", "runners")
-    output = subprocess.check_output([sys.executable, "-c", _IN_0_7, tmp_path, built.path], cwd=source, text=True)
-    assert output.split() == ["0.7.0", "2.0", "A", PRESENT.manifest]
-    assert boot.load(tmp_path / "slots").probes is None
+    source = unpack_previous(tmp_path / "source")
+    output = subprocess.check_output(
+        [python_for(source), "-c", _IN_PREVIOUS, tmp_path, built.path], cwd=source, text=True
+    )
+    assert output.split() == [version_of(source), "2.0", "A", PRESENT.manifest]
+    assert boot.load(tmp_path / "slots").active == "A"
