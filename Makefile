@@ -50,7 +50,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .PHONY: demo demo-update chaos check test test-fast test-slow test-all test-compiled test-os fuzz soak bench wheel deb compiled \
-	test-area test-debian13 test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-quick debian-test debian-qemu app-tools
+	test-area test-debian13 test-restic test-thorough durations container image lock reference pictures clean test-images test-setup debian-demo debian-quick debian-test debian-qemu app-tools
 
 # An environment of another Python is made again.
 ENVIRONMENT := $(VENV)/bin/python$(PYTHON_VERSION)
@@ -200,8 +200,13 @@ test-fast: $(COLLECTED)
 # Every test once.  Those of the merge check have run uncompiled before each merge, so here they run compiled.
 test-all: export PYTEST_ADDOPTS := --maxfail=0 $(PYTEST_ADDOPTS)
 test-all:
-	$(if $(RESUME),,rm -f build/test-thorough.jsonl build/test-compiled.jsonl)
-	$(MAKE) --keep-going -j1 test-thorough test-compiled
+	$(if $(RESUME),,rm -f build/test-thorough.jsonl build/test-restic.jsonl build/test-compiled.jsonl)
+	$(MAKE) --keep-going -j1 test-thorough test-restic test-compiled
+
+# The tests of backups once more, with the restic of Debian 13.
+test-restic: test-setup
+	ARGOSY_TEST_RESTIC=0.18 $(PYTEST) $(SUITE) -k "not Debian and not current" tests/runners/backup tests/runners/volumes \
+		tests/real/backups tests/real/apps/test_backups.py tests/real/units/test_volumes.py
 
 test-thorough: test-setup
 	$(PYTEST) $(SUITE) --target=$@

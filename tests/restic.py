@@ -1,4 +1,4 @@
-"""The real restic, with keys that are cheap to open.
+"""The real restic in two versions, with keys that are cheap to open.
 
 ``restic init`` chooses parameters of scrypt that take half a second, and every later command spends that time again.
 The wrapper in :func:`wrapper_folder` replaces the key of a new local repository by one with trivial parameters.
@@ -13,12 +13,17 @@ import json
 import os
 import shlex
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.poly1305 import Poly1305
 
+#: The versions of Debian 12 and Debian 13.
+OLDEST, CURRENT = VERSIONS = ("0.14", "0.18")
+#: The variable with the version for the tests that ask for none.  Without it, they use the installed restic.
+VARIABLE = "ARGOSY_TEST_RESTIC"
 _NONCE_BYTES = _MAC_BYTES = 16
 _WRAPPER = """#!/bin/sh
 case "$RESTIC_REPOSITORY $*" in
@@ -29,12 +34,26 @@ esac
 
 
 @functools.cache
-def wrapper_folder(program: Path | None = None) -> Path:
-    """Return a directory for the beginning of ``PATH``, with a wrapper of ``program`` or of the installed restic.
+def program(version: str) -> Path:
+    """Return one of the :data:`VERSIONS`.  Unless it is installed, it is downloaded into ``.cache/`` on first use."""
+    from tests import conda  # The wrapper runs this file as a script.
+    from tests.real.network.current_engine import unpacked
+
+    installed = shutil.which("restic", path=os.defpath)
+    if installed and subprocess.check_output([installed, "version"], text=True).startswith(f"restic {version}."):
+        return Path(installed)
+    if version == OLDEST:
+        return unpacked("restic-bookworm", "restic", suite="bookworm") / "usr/bin/restic"
+    return conda.program(f"restic-{version}", f"restic={version}", "restic")
+
+
+@functools.cache
+def wrapper_folder(version: str = os.environ.get(VARIABLE, "")) -> Path:
+    """Return a directory for the beginning of ``PATH``, with a wrapper of that version or of the installed restic.
 
     It is empty if there is neither.
     """
-    wrapped = program or shutil.which("restic", path=os.defpath) or ""
+    wrapped = program(version) if version else shutil.which("restic", path=os.defpath) or ""
     words = {"restic": str(wrapped), "python": sys.executable, "script": __file__}
     text = _WRAPPER.format_map({name: shlex.quote(word) for name, word in words.items()})
     folder = Path(__file__).parents[1] / ".cache" / f"restic-{hashlib.sha256(text.encode()).hexdigest()[:12]}"

@@ -23,8 +23,7 @@ from runners.containers.engine import Engine
 from runners.restic import layout
 from runners.volumes import restic
 from runners.volumes.paths import VolumeLocator
-from tests import conda
-from tests.restic import wrapper_folder
+from tests.restic import CURRENT, OLDEST, wrapper_folder
 
 from .writers import COUNTER, is_paused, python
 
@@ -105,9 +104,8 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Machine
 
 @pytest.fixture(params=["Debian's", "current"])
 def each_restic(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
-    if request.param == "current":
-        current = conda.program("restic", "restic>=0.18", "restic")
-        monkeypatch.setenv("PATH", str(wrapper_folder(current)), prepend=":")
+    """Runs a test with both versions of restic, in whichever target it is."""
+    monkeypatch.setenv("PATH", str(wrapper_folder(CURRENT if request.param == "current" else OLDEST)), prepend=":")
     return request.param
 
 

@@ -12,8 +12,8 @@ from fleet.backups.volume_backups import FIRST_FORMAT
 from kernel.backups import Repository
 from kernel.ports import VolumeError
 from runners.volumes import restic
-from tests import conda
 from tests.real.network.current_engine import unpacked
+from tests.restic import CURRENT, OLDEST, program
 
 from .machine import Machine, machine, saved
 
@@ -30,8 +30,8 @@ def use(monkeypatch: pytest.MonkeyPatch) -> Switch:
     """Debian 11 has restic 0.11, which knows only the first format of repositories, like 0.12 in Ubuntu 22.04."""
     folders = {
         "old": unpacked("old-restic", "restic", suite="bullseye") / "usr/bin",
-        "Debian's": "/usr/bin",
-        "current": conda.program("restic", "restic>=0.18", "restic").parent,
+        "Debian's": program(OLDEST).parent,
+        "current": program(CURRENT).parent,
     }
     return lambda name: monkeypatch.setenv("PATH", str(folders[name]), prepend=":")
 
