@@ -14,7 +14,12 @@ from click.testing import CliRunner
 
 from actors.stored_units import new_record
 from brain import commands, snapshot
+from brain.codec import encode
+from brain.entries import CHECKED, STAMP_BYTES
+from brain.journal import Journal
 from brain.protocol import Config
+from brain.raft import HardState
+from brain.raftlog import EntryKind
 from brain.restore import founding_meta
 from brain.store import Store
 from cli.commands.recovery import cluster_recover
@@ -29,6 +34,7 @@ from host.membership import Membership, lock_directory
 from host.recovery import probes
 from host.recovery.store import read_state
 from kernel.backups import Snapshot
+from kernel.sim import SimMachine, World
 from runners.ceph.servers.last_copy import LastCopy
 from runners.storage.lineage import read_lineage
 
@@ -196,3 +202,18 @@ def test_a_backup_is_dated_by_its_data(folder: Path, monkeypatch: pytest.MonkeyP
     manifest = Snapshot(id="b", time=1139.0, volume=catalog.MANIFEST, is_complete=True, series=series, tags=tags)
     monkeypatch.setattr("host.recovery.backups._list", Mock(return_value=[data, manifest]))
     assert f"b in /backups, with data of {show.stamp(1000.0)}" in refused(folder, "--last-copy")
+
+
+def test_a_log_with_a_command_of_a_later_version_is_refused_and_kept(folder: Path) -> None:
+    with World(1) as world:
+        machine = SimMachine(world, "m1", Mock())
+        machine.start()
+        disk = machine.disk
+        entry = (1, EntryKind.COMMAND, bytes(STAMP_BYTES) + encode([f"{CHECKED}later", 1, "swap", b"a", b"b"]))
+        Journal(disk, 4096).write(HardState(1, ""), 2, [entry], Mock())
+        world.run(1)
+        for name in disk.list():
+            (folder / "raft" / name).write_bytes(disk.read(name))
+    files = {path: path.read_bytes() for path in (folder / "raft").iterdir()}
+    assert "entry 2 of the store's log has a command 'swap'" in refused(folder, CONFIRMATION)
+    assert {path: path.read_bytes() for path in (folder / "raft").iterdir()} == files

@@ -108,7 +108,8 @@ def test_readers_are_notified_of_journal_rotation(machine: Cluster, tmp_path: Pa
 
 @here
 def test_the_tests_of_this_file_pass_where_systemd_runs_units(tmp_path: Path) -> None:
-    booted = Booted(tmp_path)
+    (tmp_path / "shared").mkdir()
+    booted = Booted(tmp_path, tmp_path / "shared")
     options = ("-p", "no:cacheprovider", "--basetemp=/tmp/tests", "-m", there.name)
     command = (sys.executable, "-m", "pytest", *options, str(Path(__file__).relative_to(ROOT)))
     try:

@@ -121,7 +121,7 @@ def test_the_previous_version_reads_a_release_and_finishes_a_rollback(tmp_path: 
     built = build(write(tmp_path / "new", NEW))
     assert release.ceph_in(built.manifest) == 18
     record = BootRecord(active="B", slots={"B": PRESENT}, rollback=Rollback("0.11.0"), probes=["network"], ceph=18)
-    record.begin_rollback(60.0, keeps_baseline=False)
+    record.begin_rollback(60.0)
     (tmp_path / "slots").mkdir()
     boot.save(tmp_path / "slots", record)
     source = unpack_previous(tmp_path / "source")

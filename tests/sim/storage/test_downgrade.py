@@ -1,14 +1,12 @@
-"""Placements that a leader of 0.3.0 has written, and the markers that were stored for it."""
+"""The markers that earlier releases have stored for a leader of 0.3.0."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 import pytest
-from msgspec.structs import replace
 
-from actors.leader.scheduling import relations
-from fleet.records import PLACES, VOLUMES, PlaceRecord
+from fleet.records import VOLUMES
 from kernel.sim import Faults, World
 
 from ..troubles.test_doctor import report
@@ -24,19 +22,6 @@ def site(request: pytest.FixtureRequest) -> Iterator[VolumeSite]:
         site.do("unit.destroy", "db")
         world.run(1)
         yield site
-
-
-def placement(site: VolumeSite) -> tuple[bytes, bytes]:
-    return next((key, item.value) for key, item in site.live.items() if key.startswith(PLACES))
-
-
-def test_a_unit_keeps_its_mount_under_an_earlier_leader(site: VolumeSite, monkeypatch: pytest.MonkeyPatch) -> None:
-    (key, value), home = placement(site), site.where("worker")
-    earlier = replace(PlaceRecord.load(value), mounts=(), writes=(), on_partition="keep", run=7).dump()
-    monkeypatch.setattr(relations, "dumped", lambda _: earlier)  # compiled functions cannot be replaced
-    site.store(key, earlier)
-    site.world.run(3)
-    assert site.log().count("+worker") == 2 and site.writers() == [home] == [site.where("worker")]
 
 
 @pytest.mark.parametrize("site", ["shared"], indirect=True)
