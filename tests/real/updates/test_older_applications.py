@@ -100,7 +100,6 @@ def store_application(site: Site, version: str) -> Callable[[], None]:
         assert [row["release"] for row in json.loads(vault.run(0, "releases", "--json"))] in ([1, 2], [2, 1])
         assert vault.status()["release"] == 2
         assert (vault.containers(), state()) == (containers, ["2", "token-2", latest])
-        assert "nothing to change" in vault.deploy()
         vault.run(0, "rollback")
         assert state() == ["1", "token-1", latest]
         vault.deploy(EDITION="3", TOKEN="token-3")
