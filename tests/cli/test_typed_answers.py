@@ -34,7 +34,6 @@ EXEMPT_MODULES = {
 EXEMPT_NAMES = {
     # These were released with dictionaries as their arguments.
     "cluster:quorum",
-    "options:cluster_cell",
     # Its verb is known only at run time.
     "applying:_take",
 }

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.files.imports import import_folders
+from cli.files.imports import fill_volumes
 from cli.files.shipping import ship_files
 from cli.session import ClientSession
 from cli.units.files import read_files
@@ -99,7 +99,7 @@ def test_a_container_has_its_files_and_an_imported_volume(with_engine: Cluster) 
     os.chown(data / "text", 999, 999)
     (data / "text").chmod(0o640)
     session = ClientSession(context=str(cluster.context))
-    import_folders(session, ship_files(session, read_files([str(path)]), dry_run=True), {volume: data}, dry_run=False)
+    fill_volumes(session, ship_files(session, read_files([str(path)]), dry_run=True), {volume: data}, dry_run=False)
     session.client().close()
     cluster.ok("unit", "start", str(path))
     wait_until("the container's output", lambda: cluster.log("box.service")[-4:] == [SEEN, "hello", "hello", "999:640"])

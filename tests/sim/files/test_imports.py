@@ -11,7 +11,7 @@ import pytest
 
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import unit, volume
-from cli.files.imports import import_folders
+from cli.files.imports import fill_volumes
 from cli.session import ClientSession
 from fleet.volumes.operations import CLIENT_WAIT_S
 
@@ -32,7 +32,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
 
 
 def imported(folder: Path, dry_run: bool = False) -> str:
-    return "\n".join(import_folders(ClientSession(), [DB, PEER], {VOLUME: folder}, dry_run))
+    return "\n".join(note.text for note in fill_volumes(ClientSession(), [DB, PEER], {VOLUME: folder}, dry_run))
 
 
 def test_a_folder_is_imported_once_where_its_units_can_run(shell: Shell, tmp_path: Path) -> None:

@@ -29,7 +29,6 @@ from fleet.figures.series import (
 from fleet.figures.values import DISKS_MAX, PATH_CHARS_MAX, RequestFigures
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import MACHINES, MOVES, key_of, load_moves, name_in
-from fleet.troubles.report import some
 from fleet.unitfile import names
 from kernel.errors import BadRequest, Missing
 
@@ -108,7 +107,7 @@ async def show_series(call: Call, args: SeriesArguments) -> Series:
         found.disks += _disks(part, grid) if args.machine else []
         await call.actor.sleep(0)
     if args.app:
-        requests = await _sum_of_requests(call, parts, grid, ingresses, found.notices)
+        requests = await _sum_of_requests(call, parts, grid)
         found.requests = series.rounded(_requests.by_step(requests))
         found.average_requests = _requests.average(requests)
     found.series = series.rounded(found.series)
@@ -122,7 +121,7 @@ async def recent_requests(call: Call, app: str, notices: list[str]) -> RequestFi
     grid = await _grid(call, _units(call.fleet, SeriesArguments(app=app)), now - RECENT_S, now, RECENT_S // STEP_S_MIN)
     ingresses = _ingresses(call.fleet, notices)
     parts = await _ask(call, ingresses, Subject(app=app), grid, notices, _STATUS_ANSWER_S)
-    return _requests.average(await _sum_of_requests(call, parts, grid, ingresses, notices))
+    return _requests.average(await _sum_of_requests(call, parts, grid))
 
 
 async def _grid(call: Call, units: list[str], since: float, until: float, points: int) -> Grid:
@@ -144,15 +143,11 @@ def _ingresses(fleet: FleetMirror, notices: list[str]) -> list[str]:
     return machines[:MACHINES_MAX]
 
 
-async def _sum_of_requests(
-    call: Call, parts: list[tuple[str, Part]], grid: Grid, ingresses: list[str], notices: list[str]
-) -> dict[str, Column]:
+async def _sum_of_requests(call: Call, parts: list[tuple[str, Part]], grid: Grid) -> dict[str, Column]:
     total: dict[str, Column] = {name: [None] * grid.points for name in REQUEST_COLUMNS}
     for _, part in parts:
         series.add(total, part.requests, REQUEST_COLUMNS)
         await call.actor.sleep(0)
-    if older := [machine for machine, part in parts if not part.requests and machine in ingresses]:
-        notices.append(f"no requests are recorded on {some(map(call.fleet.machine_name, older))}: older than 0.9.0")
     return total
 
 
