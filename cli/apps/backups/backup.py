@@ -294,7 +294,6 @@ class _Attempt:
 
     def _capture_job(self, volumes: tuple[str, ...], moment: str, failed_migration: int) -> BackupJob:
         """Describe the capture of one machine's volumes. It deletes no backups, since step 7 does that."""
-        # A machine of version 0.4.0 does not add the cluster's tags by itself.
         tags = (self._attempt_tag, *repository.cluster_tags())
         if failed_migration:  # This warns an operator who restores a single volume.
             tags += (catalog.migration_tag(failed_migration),)

@@ -13,11 +13,13 @@ from contextlib import ExitStack, contextmanager
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
+import msgspec
 import pytest
 
 from actors.operator.call import Right
 from actors.operator.command import Command
 from actors.operator.table import COMMANDS
+from actors.operator.verbs.access import Caller
 from cli.commands.console import fragment_of
 from cli.console import allowed, calls, launch, peers
 from cli.console.calls import Calls
@@ -34,8 +36,8 @@ thorough = pytest.mark.thorough("It needs lsof or a browser; the other tests che
 RESTART = json.dumps({"verb": "unit.restart", "arguments": {"units": ["web"]}}).encode()
 
 
-class OldHost:
-    """A host of version 0.2.0 that records the commands which reach it."""
+class FakeHost:
+    """Records the commands that reach it, and does not know ``unit.page``."""
 
     def __init__(self) -> None:
         self.executed: list[str] = []
@@ -43,8 +45,10 @@ class OldHost:
         self.may_answer.set()
 
     def ask(self, message: Command, timeout: float) -> object:
-        if message.verb in ("access.whoami", "unit.page"):
-            raise RemoteError("bad_request", f"no command is called {message.verb!r}; this host has version 0.2.0")
+        if message.verb == "access.whoami":
+            return msgspec.to_builtins(Caller("", "", [], [], []))
+        if message.verb == "unit.page":
+            raise RemoteError("bad_request", f"no command is called {message.verb!r}; this host has version 0.11.0")
         if message.verb != "raft.status":
             self.executed.append(message.verb)
             self.may_answer.wait(PATIENCE_S)
@@ -55,7 +59,7 @@ class OldHost:
 
 
 @contextmanager
-def serving(host: OldHost, user: int, ticket: Ticket | None = None) -> Iterator[str]:
+def serving(host: FakeHost, user: int, ticket: Ticket | None = None) -> Iterator[str]:
     server = ConsoleServer(Calls(Links(["m1"], lambda _: host), "test.toml"), frozenset({user}), ticket)
     listening, stop = launch.listen(0), threading.Event()
 
@@ -76,17 +80,17 @@ def serving(host: OldHost, user: int, ticket: Ticket | None = None) -> Iterator[
 
 
 @pytest.fixture
-def host() -> OldHost:
-    return OldHost()
+def host() -> FakeHost:
+    return FakeHost()
 
 
 @pytest.fixture
-def url(host: OldHost) -> Iterator[str]:
+def url(host: FakeHost) -> Iterator[str]:
     with serving(host, os.geteuid()) as found:
         yield found
 
 
-def test_only_the_own_page_can_call(url: str, host: OldHost) -> None:
+def test_only_the_own_page_can_call(url: str, host: FakeHost) -> None:
     own = {"Origin": url, "Content_Type": "application/json"}
     port = urlsplit(url).port
     for headers, status in (
@@ -116,7 +120,7 @@ def test_another_site_may_only_link_to_the_page(url: str) -> None:
     assert send(url, "GET", "/ui/v1/session", Host="other.example").status == 403
 
 
-def test_another_user_gets_nothing(host: OldHost) -> None:
+def test_another_user_gets_nothing(host: FakeHost) -> None:
     with serving(host, os.geteuid() + 1) as url:
         answer = wait_until("the refusal", lambda: call(url, "unit.restart", units=["web"]))
     assert answer.status == 403 and "belongs to another user" in answer.text and host.executed == []
@@ -141,7 +145,7 @@ def test_sudo_admits_its_caller_only_for_root(monkeypatch: pytest.MonkeyPatch) -
     assert launch.admitted_users() == {1001}
 
 
-def test_bad_requests_get_a_reason(url: str, host: OldHost) -> None:
+def test_bad_requests_get_a_reason(url: str, host: FakeHost) -> None:
     for body in (
         b"",
         b"[]",
@@ -159,12 +163,11 @@ def test_bad_requests_get_a_reason(url: str, host: OldHost) -> None:
 
 
 def test_an_old_host_is_named_as_such(url: str) -> None:
-    assert send(url, "GET", "/ui/v1/session").json()["role"] == ""
     answer = call(url, "unit.page")
     assert (answer.status, answer.json()["error"]["code"]) == (501, "too_old")
 
 
-def test_waiting_calls_are_limited(url: str, host: OldHost, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_waiting_calls_are_limited(url: str, host: FakeHost, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(calls, "CALLS_MAX", 2)
     host.may_answer.clear()
     with ExitStack() as stack:
@@ -222,7 +225,7 @@ def test_on_macos_lsof_names_the_owner_of_the_clients_end(monkeypatch: pytest.Mo
     assert (peers.missing(), peers.owner_of(peer, peer)) == ("/absent/lsof", None)
 
 
-def test_a_token_admits_one_browser_of_another_user(host: OldHost) -> None:
+def test_a_token_admits_one_browser_of_another_user(host: FakeHost) -> None:
     ticket = Ticket()
     with serving(host, os.geteuid() + 1, ticket) as url:
         own = {"Origin": url, "Content_Type": "application/json"}
@@ -238,7 +241,7 @@ def test_a_token_admits_one_browser_of_another_user(host: OldHost) -> None:
 
 
 @thorough
-def test_the_page_exchanges_the_token_and_survives_a_reload(host: OldHost) -> None:
+def test_the_page_exchanges_the_token_and_survives_a_reload(host: FakeHost) -> None:
     from ...browser import chromium
 
     with serving(host, os.geteuid() + 1, ticket := Ticket()) as url, chromium() as browser:

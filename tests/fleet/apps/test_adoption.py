@@ -16,17 +16,11 @@ from kernel.findings import ComposeMount, Finding, Findings, User
 SEARCH = Search("shop", keys={"shop.rows": "old_rows"}, services={"db": "shop-db"}, required=("photos",))
 
 
-def decide(
-    mount: str,
-    *answers: Findings,
-    units: tuple[str, ...] = ("db",),
-    older: tuple[str, ...] = (),
-    search: Search = SEARCH,
-) -> Adoption:
+def decide(mount: str, *answers: Findings, units: tuple[str, ...] = ("db",), search: Search = SEARCH) -> Adoption:
     tie = "WithVolumes=shop.path-srv" * mount.startswith("/")
     text = dialect.marked(f"[Container]\nImage=app:1\nVolume={mount}\n[X-Argosy]\nApplication=shop\n{tie}\n")
     specs = [parser.load_shared(f"shop-{unit}.service", text) for unit in units]
-    survey = Survey({f"m{number}": answer for number, answer in enumerate(answers, 1)}, older=older)
+    survey = Survey({f"m{number}": answer for number, answer in enumerate(answers, 1)})
     state = Placements({machine: Candidate(machine, machine) for machine in survey.answers})
     return Adopter("shop", search, survey, state).decide(specs, adoption.new_uses(specs, []))
 
@@ -66,11 +60,6 @@ def test_each_replica_gets_its_own_anonymous_volume_and_the_others_are_named() -
 def test_a_folder_that_only_the_machine_has_does_not_start_empty() -> None:
     answer = Findings({"/opt/shop/data": Finding("a")}, (ComposeMount("shop", "db", "/data", "/opt/shop/data"),))
     assert "without the data that Compose has in /opt/shop/data on m1" in decide("shop.dir:/data", answer).refusals[0]
-
-
-def test_an_older_machine_may_have_an_external_volume() -> None:
-    found = decide("photos:/data", Findings(), older=("m2",))
-    assert not found.refusals and "m2 could not be searched" in found.warnings[-1]
 
 
 def test_a_plan_only_warns_while_compose_still_runs() -> None:

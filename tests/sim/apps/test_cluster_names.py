@@ -4,8 +4,6 @@ import json
 
 import pytest
 
-from actors.operator.verb import unknown_verb
-
 from .stories.desk import open_desk
 
 
@@ -44,19 +42,6 @@ def test_a_name_is_checked_and_a_settings_file_does_not_rename_a_cluster(desk):
     assert desk.run("cluster name") == "staging\n"
     desk.run("cluster name --remove")
     assert desk.json("cluster name") == {"name": ""}
-
-
-def test_a_cluster_of_an_earlier_version_has_no_name(desk):
-    relay = desk.site.relay
-
-    def without_names(verb, args):
-        if verb == "cluster.name":
-            raise unknown_verb(verb)
-        return relay(verb, args)
-
-    desk.site.relay = without_names
-    assert "cluster:" not in desk.run("app deploy .")
-    assert "has no name" in desk.run("app deploy . --cluster staging", status=2)
 
 
 def test_the_folder_of_a_project_stands_for_its_application(desk, tmp_path):

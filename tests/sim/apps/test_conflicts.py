@@ -48,7 +48,7 @@ from fleet.steering.records import TOUR, Tour
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.updates.rounds import ROUND, RebootRound
 from kernel.backups import Snapshot
-from kernel.errors import ArgosyError
+from kernel.errors import ArgosyError, Missing
 
 from ..rehearsals.theatre import Theatre, container, open_theatre
 
@@ -155,6 +155,11 @@ class Scene:
         self._patch.setattr("fleet.scheduling.placement.rebalancing", lambda _: [PlannedMove(WEB, "1", "2")])
         self.ask("cluster.rebalance", {"apply": True})
 
+    def delete_snapshot(self) -> None:
+        """The command looks for the snapshot only once it is admitted."""
+        with suppress(Missing):
+            self.ask("volume.delete-snapshot", {"volume": VOLUME, "snapshot": "@absent"})
+
     def attempt(self, request: Callable[[Scene], object]) -> dict[bytes, bytes] | None:
         """Return what a command would write first, or None if it is refused."""
         written: dict[bytes, bytes] = {}
@@ -202,7 +207,7 @@ REQUESTS: dict[Kind, Callable[[Scene], object]] = {
     Kind.VOLUME_MOVE: lambda scene: scene.ask(
         "volume.start-move", {"volume": VOLUME, "machine": scene.other_machine()}
     ),
-    Kind.VOLUME_MAINTENANCE: lambda scene: scene.ask("volume.move", {"volume": VOLUME, "machine": scene.home()}),
+    Kind.VOLUME_MAINTENANCE: Scene.delete_snapshot,
     Kind.DRAIN: lambda scene: scene.ask("machine.drain", {"machine": scene.home(), "no_block": True}),
     Kind.REBALANCE: Scene.rebalance,
     Kind.REBOOT: _sending("machine.reboot", machines=["m2"]),

@@ -278,19 +278,6 @@ def test_the_key_of_a_volume_is_no_path(shop: Author) -> None:
     assert "is not a volume" in shop.run(2, "plan")
 
 
-def test_a_host_that_cannot_search_is_not_trusted_in_silence(shop: Author) -> None:
-    def as_older_host(verb: str, args: dict[str, Any]) -> Any:
-        answer = shop.shell.ask(verb, args | {"checkout": None, "search": None})
-        if verb == "machine.list":
-            return [{key: value for key, value in row.items() if key != "argosy"} for row in answer]
-        return answer
-
-    shop.shell.relay = as_older_host
-    shop.write(db="rows:/data")
-    assert "needs Argosy 0.4.0" in shop.refusal("--adopt-from", "a2")
-    assert "not searched for existing data" in shop.deploy()
-
-
 # -- plans ------------------------------------------------------------------------------------------------
 
 

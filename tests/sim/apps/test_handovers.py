@@ -9,9 +9,6 @@ from typing import Any
 
 import pytest
 
-from actors.replica.messages import Propose
-from brain import commands
-from fleet.records import MACHINES, MachineRecord, key_of
 from kernel.sim import Faults, World
 
 from ..seeds import few_of
@@ -165,16 +162,6 @@ def test_a_release_waits_for_a_writer_that_is_cut_off(site: Writers) -> None:
     assert "shop-db.service" not in shop.stored() and "db" in shop.running()
     shop.world.heal()
     assert shop.ended()["state"] == "current" and set(shop.running()) == {"first", "base"}
-
-
-def test_a_cluster_with_an_older_machine_hands_over_only_what_is_stopped(site: Writers) -> None:
-    site.deploy({"db": A})
-    raft, old = site.shop.fleet.machines[0].host.raft, MachineRecord("old", "old", "", {}, "1", "old", "agent", "0.3.0")
-    raft.ask(Propose(commands.put(key_of(MACHINES, "old"), old.dump())), block=False)
-    site.shop.world.run(1)
-    assert "'argosy unit stop shop-db.service'" in site.shop.refusal("app.deploy", **arguments(site.texts({"base": A})))
-    site.shop.stage.do("unit.stop", "shop-db")
-    assert not site.deploy({"base": A})
 
 
 def test_unit_apply_refuses_a_rename_that_leaves_the_old_unit_running(site: Writers) -> None:

@@ -7,7 +7,6 @@ from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
-from msgspec import structs
 
 from actors.operator.command import Command
 from actors.operator.commands.deployment import app_drafts, secret_versions
@@ -19,10 +18,9 @@ from bench.held.voter import Voter
 from bench.hollow_apps import Size
 from brain import commands
 from brain.store import prefix_end
-from fleet.files.records import COUNTED_BYTES_MIN
 from fleet.ingress.records import ROUTES
 from fleet.network.services import ALIASES, SERVICES
-from fleet.records import MACHINES, PLACES, SECRETS, UNITS, MachineRecord, key_of
+from fleet.records import PLACES, SECRETS, UNITS, key_of
 from fleet.troubles.survival import ObstacleKind
 from fleet.unitfile import parser
 from kernel.errors import Failed
@@ -126,8 +124,7 @@ def test_one_instance_stands_for_its_template_in_the_failover_of_a_large_fleet(t
 
 
 def test_a_deleted_version_of_a_secret_makes_room_for_another(voter, monkeypatch):
-    set_version(voter, "0.7.0")
-    monkeypatch.setattr(secret_versions, "VERSIONS_BYTES_MAX", SIZE.applications * COUNTED_BYTES_MIN)
+    monkeypatch.setattr(secret_versions, "VERSIONS_BYTES_MAX", SIZE.applications * secret_versions._VERSION_BYTES_MIN)
     pin = PIN_SECRET("app0", "app0.another", b"value")
     with pytest.raises(Failed, match="versions_bytes_max"):
         voter.ask(pin, str)
@@ -136,18 +133,8 @@ def test_a_deleted_version_of_a_secret_makes_room_for_another(voter, monkeypatch
     assert voter.ask(pin, str).startswith("app0.another@")
 
 
-def set_version(voter, version):
-    key = key_of(MACHINES, min(voter.agents.alive))
-    record = MachineRecord.load(voter.host.replica.store.live[key].value)
-    voter.write(commands.put(key, structs.replace(record, argosy=version).dump()))
-
-
-def test_the_limit_of_applications_rises_once_the_last_agent_is_upgraded(voter, monkeypatch):
-    monkeypatch.setattr(app_drafts, "APPS_LIMIT", replace(app_drafts.APPS_LIMIT, most=21, before_many_apps=20))
-    set_version(voter, "0.7.0")
-    with pytest.raises(Failed, match=r"at most 20 applications; a limit of 21 is possible, .* upgrade agent0$"):
-        voter.deploy("first", 3)
-    set_version(voter, "0.8.0")
+def test_the_number_of_applications_is_limited(voter, monkeypatch):
+    monkeypatch.setattr(app_drafts, "APPS_LIMIT", replace(app_drafts.APPS_LIMIT, most=21))
     voter.deploy("first", 3)
     with pytest.raises(Failed, match=r"at most 21 applications$"):
         voter.deploy("second", 3)

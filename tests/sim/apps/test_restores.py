@@ -12,7 +12,6 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from actors.local import identity
 from actors.operator.call import Right
 from actors.operator.table import COMMANDS
 from actors.operator.verb import Verb
@@ -165,22 +164,15 @@ def test_a_mistaken_restore_is_undone_with_the_release_that_it_has_replaced(case
     assert "/bin/serve 2" in case.shell.ok("unit", "cat", "shop-web")
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_a_restore_warns_if_an_older_machine_keeps_files_unencrypted(case: Case, monkeypatch, caplog, is_older) -> None:
+def test_a_restore_encrypts_the_shipped_files(case: Case) -> None:
     shell = case.shell
     data = b"a private file"
     case.back_up(FILES)
     version = f"shop/{archive.digest_of(len(data), [archive.hash_of(data)])}"
     case.rewrite(archives={version: data}, files=[version])
-    if is_older:
-        monkeypatch.setattr(identity, "VERSION", "0.4.0")
-        shell.fleet.machines[1].crash(power=False)
-        shell.fleet.machines[1].start()
-        until(shell, lambda: "0.4.0" in {row["argosy"] for row in shell.ask("machine.list", {})})
     case.request()
     case.run()
-    assert [data in piece for piece in stored(shell, PIECES).values()] == [is_older]
-    assert any("stored in the clear" in line and "a1" in line for line in caplog.messages) == is_older
+    assert [data in piece for piece in stored(shell, PIECES).values()] == [False]
 
 
 def test_the_backup_before_a_release_is_the_way_back_for_local_volumes(case: Case) -> None:

@@ -8,7 +8,6 @@ from typing import Any, NoReturn
 
 import pytest
 
-from actors.local import identity
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs
 from fleet.backups.volume_backups import BEFORE_RESTORE
@@ -144,15 +143,6 @@ def test_it_goes_on_after_a_power_cut(shell: Shell, monkeypatch, step: str) -> N
     machine.start()
     shell.world.run(120)
     assert case.disk == {DATA: b"saved rows"} and is_running(shell) and set(ways_back(shell)) == {b"today"}
-
-
-def test_an_older_machine_prevents_it(shell: Shell, monkeypatch) -> None:
-    case = VolumeCase(shell)
-    monkeypatch.setattr(identity, "VERSION", "0.10.0")
-    shell.fleet.machines[1].crash(power=False)
-    shell.fleet.machines[1].start()
-    until(shell, lambda: "0.10.0" in {row["argosy"] for row in shell.ask("machine.list", {})})
-    assert "0.11.0" in case.restore("aaaa", "--in-place").output and case.disk == {DATA: b"today"}
 
 
 def test_no_volume_of_an_application_is_emptied_before_all_are_saved(shell: Shell, monkeypatch, caplog) -> None:

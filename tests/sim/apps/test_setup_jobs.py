@@ -8,10 +8,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from actors.operator.fleet_mirror import FleetMirror
 from cli.apps.folder import units_of
 from fleet.apps import _release_turn
-from fleet.version import REPEATS_JOBS
 from kernel.sim import Faults, World
 
 from ...fleet.compose.projects import project, volume
@@ -233,19 +231,6 @@ def test_a_rollback_only_names_it(shop: Prepared, before: dict[str, Any], is_due
     shop.note(shop.fleet.do("app.rollback", name="shop"))
     assert not shop.finish() and shop.started == ["broker", "broker healthy"]
     assert ("a rollback or a conversion runs no job" in shop.lines and REMEDY in shop.lines) == is_due
-
-
-def test_it_is_only_named_while_an_older_voter_may_lead(shop: Prepared, monkeypatch: pytest.MonkeyPatch) -> None:
-    shop.ship(site())
-    lacking = FleetMirror.lacking
-    monkeypatch.setattr(
-        FleetMirror,
-        "lacking",
-        lambda fleet, what, *more: ["m1"] if what is REPEATS_JOBS else lacking(fleet, what, *more),
-    )
-    assert not shop.ship(site(broker=NEW)) and "setup" not in shop.started
-    assert "upgrade m1" in shop.lines and REMEDY in shop.lines
-    assert not shop.ship(site(setup=NEW)) and shop.started == IN_ORDER
 
 
 def test_a_setup_that_nothing_makes_a_job_is_named_with_both_remedies(shop: Prepared) -> None:

@@ -11,7 +11,7 @@ import pytest
 from actors.replica.messages import Propose
 from brain import commands
 from fleet.apps.clones.records import CLONES
-from fleet.records import MACHINES, key_of
+from fleet.records import key_of
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 
@@ -181,13 +181,6 @@ def test_a_preview_needs_its_clone(site: CloneSite, preview) -> None:
     assert "Sealed=yes" in site.text("trial-web")
     preview("remove", "trial")
     assert "there is no clone trial" in preview("deploy", "shop", "--clone", "trial", status=1)
-
-
-def test_a_preview_is_refused_while_a_host_would_ignore_the_option(site: CloneSite, preview) -> None:
-    site.clone()
-    (key,) = (key for key in site.live if key.startswith(MACHINES))
-    as_version_0_5(site, key, argosy="0.5.0")
-    assert "needs Argosy 0.6.0" in preview("deploy", "shop", "--clone", "trial", status=1)
 
 
 def test_nothing_is_sent_to_the_clone_of_another_operator(site: CloneSite, preview, tmp_path) -> None:

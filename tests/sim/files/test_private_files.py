@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from actors.local import identity
 from cli.files.sources import packed, read_source
 from fleet.files.archive import split
 from fleet.files.privacy import is_private, key_of_piece
 from fleet.files.records import PIECES
 from fleet.records import EncryptedSecret
 
-from .site import ON_AGENT, open_site, stored, until
+from .site import ON_AGENT, open_site, stored
 
 MARKER = b"define('DB_PASSWORD', 'MARKER')"
 UNIT = "[Service]\nExecStart=/bin/serve\n[X-Argosy]\nFile=data\n"
@@ -87,21 +86,6 @@ def test_earlier_versions_of_a_private_file_are_encrypted_with_it(site, tmp_path
         site.ok("unit", "update", tmp_path / "web.service")
         assert not is_exposed(site) and any(b"for everybody" in piece for piece in stored(site, PIECES).values())
     site.ok("unit", "rollback", "web")
-
-
-def test_it_stays_readable_with_a_warning_while_a_machine_is_older(site, tmp_path, monkeypatch):
-    def boot(version):
-        monkeypatch.setattr(identity, "VERSION", version)
-        site.fleet.machines[1].crash(power=False)
-        site.fleet.machines[1].start()
-        until(site, lambda: version in {row["argosy"] for row in site.ask("machine.list", {}) if row["name"] == "a1"})
-
-    current = identity.VERSION
-    for version in ("0.4.0", current, "0.4.0"):
-        boot(version)
-        output = start(site, tmp_path, 0o600)
-        assert is_exposed(site) == (version != current)
-        assert ("private content (config.php)" in output and "upgrade a1" in output) == (version != current)
 
 
 def test_a_public_piece_that_looks_encrypted_arrives(site, tmp_path):

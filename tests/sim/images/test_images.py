@@ -240,15 +240,10 @@ def test_what_cannot_run_or_be_named_is_refused(open_yard: Open) -> None:
 def test_a_push_considers_every_machine(open_yard: Open) -> None:
     yard = open_yard(1)
 
-    def push_beside(version: str) -> Any:
-        other = MachineRecord("a1", "a1", "", {}, "", role="agent", argosy=version, architecture="arm64")
-        yard.machines["m1"].host.raft.ask(Propose(commands.put(key_of(MACHINES, "a1"), other.dump())), block=False)
-        yard.world.run(1)
-        return yard.try_push("web:1", TOP)
-
-    refused = push_beside("0.2.0")
-    assert refused.exit_code == 1 and "on every machine; upgrade a1" in refused.output and not yard.having()
-    warned = push_beside(VERSION)
+    other = MachineRecord("a1", "a1", "", {}, "", role="agent", argosy=VERSION, architecture="arm64")
+    yard.machines["m1"].host.raft.ask(Propose(commands.put(key_of(MACHINES, "a1"), other.dump())), block=False)
+    yard.world.run(1)
+    warned = yard.try_push("web:1", TOP)
     assert warned.exit_code == 0 and "arm64: give its units MachineMetadata=architecture=x86-64" in warned.output
 
 

@@ -7,9 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from actors.operator.access import Forbidden
-from actors.replica.messages import Propose
-from fleet.records import MACHINES, UNITS, MachineRecord
-from kernel.errors import BadRequest, Failed
+from fleet.records import UNITS
+from kernel.errors import BadRequest
 from kernel.sim import Faults, World
 
 from .edge import Edge, file
@@ -46,14 +45,6 @@ def test_every_command_refuses_a_route_of_another_service(edge: Edge, is_running
     with pytest.raises(BadRequest, match="belongs to the service one"):
         edge.ask("unit.submit", files=[file(name, "Route=both.test") for name in ("one", "two")])
     assert edge.stored(UNITS) == before
-
-
-def test_the_ingress_is_not_enabled_beside_an_earlier_version(edge: Edge) -> None:
-    record = MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.2.0")
-    edge.machine("m1").host.raft.ask(Propose(["put", MACHINES + b"old", record.dump()]), block=False)
-    edge.world.run(1)
-    with pytest.raises(Failed, match="on every machine; upgrade old"):
-        edge.ask("ingress.enable")
 
 
 def test_scaling_and_rolling_back_check_their_routes(edge: Edge) -> None:

@@ -104,11 +104,10 @@ def test_a_machine_that_is_cut_off_stops_its_units_only_when_it_hears_of_its_rem
     [
         ({}, "m2 will stop its units (web.service)"),
         ({"state": "lost"}, "m2 could not be told. Unless it is off, it may still run web.service"),
-        ({"argosy": "0.5.0"}, "keeps running its units (web.service)"),
     ],
 )
 def test_the_command_says_what_may_still_run(details: dict[str, str], warning: str) -> None:
-    shown = {"id": "2", "name": "m2", "state": "ready", "argosy": "0.6.0", "running": ["web.service"]} | details
+    shown = {"id": "2", "name": "m2", "state": "ready", "running": ["web.service"]} | details
     shown |= dict.fromkeys(("address", "architecture", "systemd", "supervisor", "engine"), "")
     shown |= {"metadata": {}, "memory": 0, "reserved_cpus": 0, "reserved_memory": 0}
     status = {"name": "", "members": [], "leader": "", "term": 0, "commit_index": 0, "revision": 0, "quorum_margin": 0}

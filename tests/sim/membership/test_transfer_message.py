@@ -55,7 +55,6 @@ def test_a_transfer_to_a_lost_voter_fails(stage):
 
 
 def test_a_message_for_a_follower_is_not_passed_on(stage):
-    """A host of 0.10.0 would ignore it and report success."""
     leader, follower = roles(stage)
     follower.crash()
     assert refusal(stage, follower, None).endswith(f"; send it to {leader.name}/raft")

@@ -10,11 +10,9 @@ import pytest
 
 from actors.leader.monitoring import notifier
 from actors.operator.command import Command
-from actors.replica.messages import Propose, TransferLeadership
-from brain import commands
+from actors.replica.messages import TransferLeadership
 from fleet.notify.port import SEND_S, Outcome
 from fleet.notify.records import NOTICES, NOTIFY, TARGETS_MAX
-from fleet.records import MACHINES, MachineRecord, key_of
 from kernel.sim import Faults, World
 
 from ..apps.shop import Shop
@@ -253,14 +251,6 @@ def test_targets_get_names_and_are_limited() -> None:
         assert names[:3] == ["json", "json-2", "json-3"]
         assert s.refused("notify.add", url="json://127.0.0.1/more").startswith("targets_max")
         assert s.fleet.do("notify.add", url="form://127.0.0.1/", name="json")["change"] == "replaced"
-
-
-def test_no_target_is_added_while_a_voter_could_not_send() -> None:
-    with scene(size=1, agents=0) as s:
-        old = MachineRecord("m2", "m2", "", {}, "", role="voter", argosy="0.2.0")
-        s.leader().host.raft.tell(Propose(commands.put(key_of(MACHINES, "m2"), old.dump())))
-        s.wait(lambda: key_of(MACHINES, "m2") in s.live())
-        assert "on every machine that may vote; upgrade m2" in s.refused("notify.add", url="json://127.0.0.1/")
 
 
 def test_a_removed_machine_is_not_announced_as_resolved() -> None:

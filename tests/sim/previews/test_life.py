@@ -14,7 +14,7 @@ from brain import commands
 from fleet.apps.clones.records import CLONES, OF_SOURCE_MAX, ClonePhase
 from fleet.ingress.certificates import ORDERS, OrderRecord
 from fleet.ingress.records import CONFIG, IngressConfig
-from fleet.records import MACHINES, MachineRecord, key_of
+from fleet.records import key_of
 
 from ..journeys.project import CRASHES, ROWS, image_of
 from ..journeys.site import DAY_S
@@ -105,11 +105,6 @@ def test_a_preview_takes_no_host_that_another_route_serves(team: Team) -> None:
     assert "names the cluster staging" in team.preview("pr-8", "--cluster=staging", status=2)
 
 
-def go_back_to_0_8(team: Team) -> None:
-    item = next(item for key, item in team.live.items() if key.startswith(MACHINES))
-    put(team, key_of(MACHINES, "0" * 32), replace(MachineRecord.load(item.value), name="old", argosy="0.8.0").dump())
-
-
 def rewrite_as_0_8(team: Team) -> None:
     put(team, key_of(CLONES, PREVIEW), replace(team.record(), preview=None).dump())
 
@@ -121,10 +116,9 @@ def rewrite_as_0_8(team: Team) -> None:
         (lambda team: team.app("previews", "shop", "--off"), "has changed the route"),
         (lambda team: team.app("deploy", "shop", f"--route=web=shop.test/pay,allow={OFFICES[0]}"), "the protections"),
         (lambda team: team.app("remove", "shop"), "shop was removed"),
-        (go_back_to_0_8, "old has an earlier version"),
         (rewrite_as_0_8, "an earlier version of Argosy has changed"),
     ],
-    ids=["stricter", "off", "production", "removed", "rolled back", "rewritten"],
+    ids=["stricter", "off", "production", "removed", "rewritten"],
 )
 def test_a_preview_ends_when_its_protection_is_outdated(team: Team, change, reason: str) -> None:
     team.preview()

@@ -6,8 +6,6 @@ from collections.abc import Callable
 
 import pytest
 
-from actors.operator.fleet_mirror import FleetMirror
-from fleet.version import ASKS_IMAGES_FOR_PORTS
 from fleet.workloads import Activity, Event, HealthChanged, Started
 from runners.sim.processes import SimHandle
 
@@ -66,16 +64,6 @@ def test_the_urls_port_counts_even_if_another_is_open(team: Team, listening: lis
     routes = ["shop.test,port=5000", "shop.test/api,port=3000"]
     team.write(2, **ROUTED | {"x-argosy": {"route": routes}})
     assert f"cannot answer at {HOST}" in team.preview(status=1)
-
-
-def test_older_voters_get_a_number(team: Team, listening: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
-    lacking = FleetMirror.lacking
-    monkeypatch.setattr(
-        FleetMirror, "lacking", lambda fleet, one: ["m2"] if one is ASKS_IMAGES_FOR_PORTS else lacking(fleet, one)
-    )
-    listening.append(80)
-    team.preview()
-    assert "port=80" in route_of(team)
 
 
 def test_an_update_that_passes_its_check_on_another_port_fails_long_before_its_deadline(

@@ -13,11 +13,10 @@ from actors.operator.access import FromToken, FromUser, UnknownCaller
 from actors.operator.command import Command
 from actors.operator.rights import Forbidden, check, matches
 from actors.operator.table import COMMANDS
-from actors.replica.messages import Propose
 from actors.store_client import to_json
 from actors.stored_units import StoredUnits
 from brain.store import Item
-from fleet.records import MACHINES, UNITS, Access, Role, StateRecord, key_of
+from fleet.records import UNITS, Access, Role, StateRecord, key_of
 from fleet.unitfile import instances
 from fleet.unitfile.dialect import marked
 from fleet.workloads import LogPage
@@ -367,17 +366,6 @@ def test_an_invalid_signing_request_is_granted_no_access(office: Office) -> None
     with pytest.raises(IdentityError):
         office.root("access.grant", name="bob", role="reader", request=b"garbage")
     assert "bob" not in [row["name"] for row in office.root("access.list")]
-
-
-def test_nobody_is_granted_access_while_a_voter_knows_no_roles(office: Office) -> None:
-    """An earlier version lets every certificate do everything."""
-    office.fleet.machines[1].crash()
-    assert office.world.run_until(lambda: office.fleet.leader() is not None, 30)
-    record = to_json({"name": "m2", "address": "", "endpoint": "", "metadata": {}, "version": ""})  # of 0.1.0
-    office.fleet.machines[0].host.raft.ask(Propose(["put", MACHINES + b"m2", record]), block=False)
-    office.world.run(1)
-    with pytest.raises(Exception, match=r"granting a role needs .*; upgrade m2"):
-        office.root("access.grant", name="bob", role="reader")
 
 
 def test_access_expires(office: Office) -> None:

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from actors.local import identity
 from actors.operator.verbs.backup import LOAN_S
 from kernel.errors import Failed
 from kernel.ports import VolumeError
@@ -108,13 +107,6 @@ def _lost_snapshot(site: Site) -> None:
     site.repository.before_capture = lose
 
 
-def _older_machine(site: Site) -> None:
-    site.patch.setattr(identity, "VERSION", "0.5.0")
-    site.site.machine("m3").crash(power=False)
-    site.site.machine("m3").start()
-    site.site.wait(lambda: "0.5.0" in {row["argosy"] for row in site.shell.ask("machine.list", {})})
-
-
 @pytest.mark.parametrize(
     ("fault", "limit", "reason"),
     [
@@ -122,7 +114,6 @@ def _older_machine(site: Site) -> None:
         (_no_ptrace, 3, "restricts ptrace"),
         (_failing_storage, 3, "the storage did not answer"),
         (_lost_snapshot, 3, f"the snapshot of {FILES} could not be used"),
-        (_older_machine, 3, "needs Argosy 0.6.0 on every machine; upgrade m3"),
         (_no_ptrace, 0, "(--max-pause is 0)"),
     ],
 )

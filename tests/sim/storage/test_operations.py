@@ -9,7 +9,7 @@ import pytest
 
 from actors.operator.command import Command
 from fleet.backups.jobs import BackupJob
-from fleet.records import MACHINES, PLACES, VOLUME_OPERATIONS, MachineRecord, VolumeOperation, key_of
+from fleet.records import PLACES, VOLUME_OPERATIONS, VolumeOperation, key_of
 from fleet.storage.volumes import REPLICATED
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
@@ -182,15 +182,6 @@ def test_a_copy_into_the_storage_is_listed_with_its_rate(site: Site, monkeypatch
     (row,) = site.fleet.do("volume.list")
     assert "writing to the replicated storage" in row["operation"] and row["copy"]["total_bytes"] == 100_000
     assert 500 < row["copy"]["rate"] < 2000 and 40 < row["copy"]["seconds_left"] < 180
-
-
-def test_with_an_older_machine_a_volume_returns_to_a_snapshot_in_place(site: Site) -> None:
-    site.start("block")
-    site.store(key_of(MACHINES, "old"), MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.4.0"))
-    name, kept = site.record().name, site.begin("restore")["kept_as"]
-    site.outcome()
-    site.begin("restore", snapshot=kept)
-    assert site.outcome() == ("done", "block", ROWS) and site.record().name == name
 
 
 def test_a_restore_can_be_undone_while_its_staged_copy_is_being_deleted(site: Site, monkeypatch) -> None:

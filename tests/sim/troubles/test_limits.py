@@ -7,7 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from msgspec import structs
 
 from actors.leader.scheduling import inventory
 from actors.operator.troubles import limits
@@ -16,7 +15,7 @@ from bench.hollow_apps import Application, deploy_arguments
 from bench.hollow_ports import ReportingRunner
 from brain import commands
 from fleet.images.records import TAGS, TagRecord
-from fleet.records import MACHINES, SECRETS, MachineRecord
+from fleet.records import SECRETS
 from kernel.errors import Failed
 from kernel.sim import Faults, World
 from runners.sim.processes import SimContainers
@@ -39,51 +38,30 @@ def store(yard: Yard, records: dict[bytes, bytes]) -> None:
     yard.world.run(0.5)
 
 
-def add_machine(yard: Yard, version: str) -> None:
-    """Record an agent that is off."""
-    known = MachineRecord.load(yard.fleet.machines[0].host.raft.view.store.live[MACHINES + b"m1"].value)
-    store(yard, {MACHINES + b"a1": structs.replace(known, id="a1", name="a1", role="agent", argosy=version).dump()})
-
-
 def warnings(yard: Yard) -> dict[str, dict]:
     problems = yard.ask("doctor", {})["problems"]
     return {found["id"].removeprefix("limit/"): found for found in problems if found["id"].startswith("limit/")}
 
 
-def test_doctor_warns_from_four_fifths_of_the_secrets_and_an_upgrade_raises_their_limit(yard):
-    add_machine(yard, "0.5.0")
+def test_doctor_warns_from_four_fifths_of_the_secrets_and_the_limit_refuses_new_ones(yard):
     uncounted = {SECRETS + b"ingress/certificates/%d" % number: b"x" for number in range(5)}
-    store(yard, uncounted | {SECRETS + b"s%d" % number: b"x" for number in range(799)})
+    store(yard, uncounted | {SECRETS + b"s%d" % number: b"x" for number in range(15_999)})
     assert not warnings(yard)
     yard.ask("secret.set", {"name": "another", "value": b"x"})
-    warning = warnings(yard)["secrets_max"]
-    assert warning["summary"] == "800 of 1,000 secrets are in use"
-    assert "upgrade a1" in warning["remedy"]
-    store(yard, {SECRETS + b"t%d" % number: b"x" for number in range(200)})
-    with pytest.raises(Failed, match=r"secrets_max: .* limit of 1000 secrets.* 5000 .*upgrade a1"):
-        yard.ask("secret.set", {"name": "last", "value": b"x"})
-    add_machine(yard, "0.6.0")
-    assert yard.ask("secret.set", {"name": "last", "value": b"x"})
-    assert not warnings(yard)
-    store(yard, {SECRETS + b"u%d" % number: b"x" for number in range(3_999)})
-    with pytest.raises(Failed, match=r"limit of 5000 secrets; a limit of 20000 .*upgrade a1$"):
+    assert warnings(yard)["secrets_max"]["summary"] == "16,000 of 20,000 secrets are in use"
+    store(yard, {SECRETS + b"t%d" % number: b"x" for number in range(4_000)})
+    with pytest.raises(Failed, match=r"secrets_max: .* limit of 20000 secrets$"):
         yard.ask("secret.set", {"name": "too-many", "value": b"x"})
-    assert yard.ask("secret.set", {"name": "last", "value": b"replaced"})
-    add_machine(yard, "0.8.0")
-    assert yard.ask("secret.set", {"name": "too-many", "value": b"x"})
+    assert yard.ask("secret.set", {"name": "another", "value": b"replaced"})
 
 
-def test_an_upgrade_raises_the_limit_of_images(yard):
-    add_machine(yard, "0.5.0")
+def test_the_number_of_images_is_limited(yard):
     tag = TagRecord("sha256:" + "a" * 64, "").dump()
-    store(yard, {TAGS + b"localhost/old:%d" % number: tag for number in range(2_000)})
-    assert warnings(yard)["images_max"]["summary"].startswith("2,000 of 2,000 ")
+    store(yard, {TAGS + b"localhost/old:%d" % number: tag for number in range(20_000)})
+    assert warnings(yard)["images_max"]["summary"].startswith("20,000 of 20,000 ")
     refused = yard.try_push("localhost/web:1", b"layer")
     assert refused.exit_code == 1
     assert "images_max" in refused.output
-    assert "upgrade a1" in refused.output
-    add_machine(yard, "0.6.0")
-    yard.push("localhost/web:1", b"layer")
 
 
 def deploy(yard: Yard, name: str, containers: int) -> None:

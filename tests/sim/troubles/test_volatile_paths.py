@@ -8,9 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec import structs
 
-from actors.local.identity import Identity
 from fleet.backups.jobs import BackupJob
 from kernel.sim import Faults, World
 from runners.sim.volumes import SimVolumes
@@ -41,15 +39,7 @@ class Paths:
 
 
 @pytest.fixture
-def reported() -> dict[str, str]:
-    """Changes to the records of the machines."""
-    return {}
-
-
-@pytest.fixture
-def shell(tmp_path_factory, reported: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
-    record = Identity.record
-    monkeypatch.setattr(Identity, "record", lambda *args, **more: structs.replace(record(*args, **more), **reported))
+def shell(tmp_path_factory) -> Iterator[Shell]:
     with World(1, Faults()) as world:
         fleet = Fleet(1, 1, world, agents=1)
         fleet.has_engines = True
@@ -111,25 +101,14 @@ def test_a_repository_in_memory_is_named(shell: Shell, tmp_path: Path, command: 
     assert not findings(shell)
 
 
-OLD_IMAGE = {"argosy": "0.7.0", "system": "f" * 64}
-
-
-@pytest.mark.parametrize(
-    ("reported", "can_search", "count"),
-    [({}, True, 2), (OLD_IMAGE, True, 2), (OLD_IMAGE, False, 2), ({"argosy": "0.7.0"}, False, 0)],
-    ids=["current", "mixed", "old image", "old package"],
-)
-def test_a_rollout_names_what_it_erases(shell: Shell, reported: dict[str, str], can_search: bool, count: int) -> None:
+def test_a_rollout_names_what_it_erases(shell: Shell) -> None:
     submit(shell, "notes.service", f"{NOTES}[X-Fleet]\nMachineID=m1\n")
     shell.ok("unit", "start", "notes")
     submit(shell, "backup-db.service", BackupJob(("db",), "/mnt/backups").unit().partition("Secret=")[0])
-    if not can_search:
-        shell.relay = lambda verb, args: shell.ask(verb.replace("volatile-paths", "unknown"), args)
     done = shell.run("release", "rollout", "2.0")
-    assert done.exit_code == 0 and done.stderr.count("a reboot erases") == count, done.output
+    assert done.exit_code == 0 and done.stderr.count("a reboot erases") == 2, done.output
     for text in (ERASED, "repository /mnt/backups", "--adopt-path /srv/notes", "argosy release halt"):
-        assert (text in done.stderr) == bool(count)
-    assert ("unless a disk or a share" in done.stderr) == (reported == OLD_IMAGE)
+        assert text in done.stderr
 
 
 def test_a_person_or_a_job_can_stop_a_rollout_before_it_erases_data(shell: Shell, monkeypatch) -> None:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from actors.raft_peer import Propose
 from actors.stored_units import new_record
 from brain import commands
-from fleet.records import MACHINES, UNITS, Desired, key_of
+from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile.parser import content_hash
 
 from ..shell import SERVICE, Shell, open_shell
@@ -63,10 +63,3 @@ def test_a_submit_replaces_the_meaning_only_if_asked_to(shell: Shell, tmp_path: 
     assert result.exit_code == 0 and f"0.2.0, which changes {CHANGE}" in result.stderr
     shell.world.run(2)
     assert "reset.service" in running(shell)
-
-
-def test_an_absent_agent_of_the_earlier_version_keeps_the_old_reading(shell: Shell, tmp_path: Path) -> None:
-    [own] = shell.fleet.machines[0].host.control._mailbox.actor.fleet.machines().values()
-    put(shell, MACHINES + b"old", replace(own, name="old", role="agent", argosy="0.2.0").dump())
-    plan = shell.run("unit", "plan", tmp_path)
-    assert "0 to change" in plan.stdout and "(old)" in plan.stderr and CHANGE in plan.stderr

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -36,7 +35,6 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     ],
 )
 def test_the_client_sends_nothing_for_a_slash_that_is_not_a_file(shell: Shell, tmp_path: Path, command: str) -> None:
-    """Hosts of version 0.2.0 would cut the name at its last slash."""
     (tmp_path / "folder" / "web").mkdir(parents=True)
     shell.relay = lambda verb, args: pytest.fail(f"{verb} was sent")
     for name in ("n@/srv/web", "typo/web.service", "folder/web", "{a/,}web", "web/"):
@@ -59,7 +57,7 @@ def test_the_host_does_not_take_an_instance_for_a_path(shell: Shell, verb: str) 
             shell.ask(f"unit.{verb}", {"unit": name, "units": [name], "count": 0})
 
 
-def test_the_host_understands_the_paths_that_older_clients_send(shell: Shell) -> None:
+def test_the_host_understands_the_paths_that_programs_send(shell: Shell) -> None:
     assert shell.ask("unit.cat", {"unit": "./deploy/web.service"}) == SERVICE
     assert shell.ask("unit.reload", {"units": ["./deploy/web.service"]})[0]["unit"] == "web.service"
 
@@ -118,18 +116,6 @@ def test_destroy_names_what_it_destroyed_and_what_it_stopped(shell: Shell, tmp_p
         "shop.service: stopped, because it depends on a destroyed unit",
     ]
     assert shell.ok("unit", "destroy", "--json", "shop") == "true\n"
-
-
-def test_destroy_names_its_units_when_an_older_host_does_not(shell: Shell) -> None:
-    def older_host(verb: str, args: dict[str, Any]) -> Any:
-        if verb == "ingress.outages":
-            verb = "no.such-verb"
-        answer = shell.ask(verb, {key: value for key, value in args.items() if key != "report"})
-        assert answer is True
-        return answer
-
-    shell.relay = older_host
-    assert shell.ok("unit", "destroy", "web") == "web.service: destroyed\n"
 
 
 def test_a_relation_to_an_instance_with_a_slash_is_not_one_to_another_unit() -> None:

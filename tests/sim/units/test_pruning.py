@@ -7,7 +7,6 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -70,7 +69,7 @@ def assert_refused(shell: Shell, root: Path, unit: str, paths: tuple[str, ...] =
     assert shell.ask("kv.ls", {"key": "/_argosy/units/"})["items"] == before
 
 
-def apply_as_older_client(shell: Shell, root: Path, group: str = "deploy", prune: bool = False) -> None:
+def apply_without_origin(shell: Shell, root: Path, group: str = "deploy", prune: bool = False) -> None:
     """Stores what version 0.2.0 stores: a set, and no origin."""
     files = [
         {"name": file.name, "content": file.read_text(), "path": str(file.relative_to(root))}
@@ -312,7 +311,7 @@ def test_the_remedy_that_a_refusal_names_works(shell: Shell, tmp_path: Path) -> 
 def test_units_without_an_origin_are_pruned_if_they_were_created_with_all_the_files(
     shell: Shell, tmp_path: Path
 ) -> None:
-    apply_as_older_client(shell, write(tmp_path / "1", "web", "old", "job@"))
+    apply_without_origin(shell, write(tmp_path / "1", "web", "old", "job@"))
     prune(shell, commit(write(tmp_path / "2", "web"), "https://git.example/blog"))
     assert shell.units() == {"web"}
 
@@ -321,24 +320,24 @@ def test_units_without_an_origin_are_pruned_if_they_were_created_with_all_the_fi
 def test_two_applications_without_origins_are_not_taken_for_one(
     shell: Shell, tmp_path: Path, shared: tuple[str, ...]
 ) -> None:
-    apply_as_older_client(shell, write(tmp_path / "blog", "blog", *shared))
-    apply_as_older_client(shell, write(tmp_path / "billing", "billing", *shared))
+    apply_without_origin(shell, write(tmp_path / "blog", "blog", *shared))
+    apply_without_origin(shell, write(tmp_path / "billing", "billing", *shared))
     assert_refused(shell, tmp_path / "billing", "blog.service")
     shell.ok("unit", "apply", tmp_path / "billing" / "deploy")
     assert_refused(shell, tmp_path / "billing", "blog.service")
 
 
-def test_an_older_client_prunes_only_what_is_certain(shell: Shell, tmp_path: Path) -> None:
+def test_a_program_without_an_origin_prunes_only_what_is_certain(shell: Shell, tmp_path: Path) -> None:
     prune(shell, write(tmp_path / "blog", "blog", "old"))
     with pytest.raises(BadRequest, match=r"blog\.service.*--set"):
-        apply_as_older_client(shell, write(tmp_path / "billing", "billing"), prune=True)
-    apply_as_older_client(shell, write(tmp_path / "blog", "blog"), prune=True)
+        apply_without_origin(shell, write(tmp_path / "billing", "billing"), prune=True)
+    apply_without_origin(shell, write(tmp_path / "blog", "blog"), prune=True)
     for unit in ("first", "second"):
-        apply_as_older_client(shell, write(tmp_path / "billing", unit), "billing", prune=True)
+        apply_without_origin(shell, write(tmp_path / "billing", unit), "billing", prune=True)
     assert shell.units() == {"blog", "second"}
 
 
-def test_an_older_client_gets_a_remedy_that_works_if_its_set_may_be_a_folder(shell: Shell, tmp_path: Path) -> None:
+def test_a_program_without_an_origin_is_refused_if_its_set_may_be_a_folder(shell: Shell, tmp_path: Path) -> None:
     """``unit apply . --set shop`` sends the same as ``unit apply .`` in a folder called shop."""
 
     def apply(folder: str, version: int, *units: str) -> None:
@@ -347,26 +346,13 @@ def test_an_older_client_gets_a_remedy_that_works_if_its_set_may_be_a_folder(she
         shell.ask("unit.apply", {"files": files, "set": "shop", "prune": True})
 
     apply("", 1, "web", "old")
-    with pytest.raises(BadRequest, match=r"old\.service.*'argosy unit destroy'.*'--set shop' with a client of"):
+    with pytest.raises(BadRequest, match=r"old\.service.*'--set shop' destroys them"):
         apply("", 2, "web")
     shell.ok("unit", "destroy", "old")
     apply("", 2, "web")
     apply("/srv/deploy/", 1, "other")
     assert shell.units() == {"other"}
     prune(shell, write(tmp_path, "new"), "--set", "shop")
-    assert shell.units() == {"new"}
-
-
-def test_the_client_does_not_let_an_older_host_prune_by_name(shell: Shell, tmp_path: Path) -> None:
-    def older_host(verb: str, args: dict[str, Any]) -> Any:
-        by_name = {"origin": {"place": "anywhere", "kind": "path", "named": True}}
-        answer = shell.ask(verb, args | by_name)
-        return {key: value for key, value in answer.items() if key != "application"} if verb == "unit.plan" else answer
-
-    shell.relay = older_host
-    prune(shell, write(tmp_path / "blog", "blog"))
-    assert_refused(shell, write(tmp_path / "billing", "billing"), "blog.service")
-    prune(shell, write(tmp_path / "blog", "new"), "--set", "deploy")
     assert shell.units() == {"new"}
 
 

@@ -7,10 +7,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
+from msgspec.structs import replace
 
 from actors.operator.command import Command
-from fleet.records import VOLUME_OPERATIONS, VolumeOperation
-from fleet.version import Feature, Scope
+from actors.replica.messages import Propose
+from brain import commands
+from fleet.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, key_of
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 from kernel.sim import Faults, World
@@ -356,19 +358,13 @@ def test_a_unit_returns_to_its_drained_machine_after_a_failed_move(monkeypatch) 
         assert not here.running() and len(here.starts) == 1
 
 
-def test_no_operation_begins_before_its_machines_are_upgraded(monkeypatch) -> None:
-    with site() as here:
-        monkeypatch.setattr(
-            "actors.operator.commands.volume.volume_operations.OPERATES_VOLUMES",
-            Feature("999.0.0", Scope.VOTERS_AND_CONCERNED),
-        )
-        assert "; upgrade a1, a2, m1, m2, m3" in here.refused("volume.start-move", machine="a2")
-        assert here.operations() == []
-
-
 def test_a_move_that_an_earlier_client_has_left_is_shown_and_can_be_ended() -> None:
     with site() as here:
-        here.fleet.do("volume.move", volume=VOLUME, machine="a2")
+        raft = here.fleet.machines[0].host.raft
+        key = key_of(VOLUMES, "a1", VOLUME)
+        marked = replace(VolumeCopy.load(raft.view.store.live[key].value), target="a2")
+        raft.ask(Propose(commands.put(key, marked.dump())), block=False)
+        here.world.run(5)
         assert "'argosy volume cancel /var/lib/db' ends it" in here.fleet.do("volume.list")[0]["operation"]
         here.fleet.do("volume.cancel", volume=VOLUME)
         here.until("db")

@@ -81,40 +81,6 @@ def test_forgetting_a_volume_lets_its_unit_start_elsewhere(world: World) -> None
     assert stage.homes() == {"db": other}
 
 
-def test_a_volume_moves_with_its_unit(world: World) -> None:
-    """Driven by a client of version 0.2.0.  The unit is stopped meanwhile, starts beside its data, and nothing is left on the old machine."""
-    stage = Stage(world, 1)
-    stage.put(db=DATA)
-    stage.fleet.do("unit.start", units=["db"])
-    home = stage.where("db")
-    target = next(machine.name for machine in stage.fleet.machines if machine.name != home)
-    stage.fleet.data[home][VOLUME] = b"rows"
-    ends = {"source": home, "target": target}
-    stage.fleet.do("volume.move", volume=VOLUME, machine=target)
-    assert not stage.running()
-    world.run(5)
-    assert not stage.running() and f"is being moved to {target}" in str(stage.fleet.do("unit.why", unit="db"))
-    session = stage.fleet.do("volume.begin", volume=VOLUME, **ends)["session"]
-    assert [stage.fleet.do("volume.copy", session=session, **ends) for _ in range(2)] == [4, 0]
-    stage.fleet.do("volume.finish", volume=VOLUME, session=session, **ends)
-    stage.until("db")
-    assert stage.where("db") == target
-    assert (stage.fleet.data[home], stage.fleet.data[target]) == ({}, {VOLUME: b"rows"})
-
-
-def test_a_move_back_to_its_machine_leaves_a_volume_there(world: World) -> None:
-    """This is the remedy for an interrupted copy."""
-    stage = Stage(world, 1)
-    stage.put(db=DATA)
-    stage.fleet.do("unit.start", units=["db"])
-    home = stage.where("db")
-    target = next(machine.name for machine in stage.fleet.machines if machine.name != home)
-    stage.fleet.do("volume.move", volume=VOLUME, machine=target)
-    stage.fleet.do("volume.move", volume=VOLUME, machine=home)
-    stage.until("db")
-    assert stage.where("db") == home
-
-
 def test_volumes_that_an_old_store_lacks_are_recorded_after_the_upgrade(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

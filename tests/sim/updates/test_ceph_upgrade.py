@@ -96,13 +96,9 @@ def test_the_daemons_are_judged_after_the_commit_and_under_the_lock(
         shop.until(lambda: len(shop.updated) == 2)
 
 
-@pytest.mark.parametrize("hosts", ["0.7.0", "0.8.0"])
-def test_another_major_version_needs_the_flag(
-    world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, hosts: str
-) -> None:
+def test_another_major_version_needs_the_flag(world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     tend = SimCeph.tend
     monkeypatch.setattr(SimCeph, "tend", lambda ceph, cluster: replace(tend(ceph, cluster), ceph=16))
-    monkeypatch.setattr("actors.local.identity.VERSION", hosts)
     shop = Shop(world, monkeypatch, "", tmp_path)
     for sequence, ceph in enumerate((15, 16, 18), start=1):
         shop.publisher.publish(f"ceph{ceph}", sequence, ceph=ceph)
@@ -110,8 +106,6 @@ def test_another_major_version_needs_the_flag(
     with in_front_of(shop.fleet) as shell:
         with pytest.raises(BadRequest, match="only --failures 1"):
             shell.ask("release.rollout", {"version": "ceph18", "upgrade_ceph": True, "plan": {"failures_max": 2}})
-        if hosts == "0.7.0":  # They accept any release.
-            shell.relay = lambda verb, args: shell.ask(verb, args | {"upgrade_ceph": True})
         for words, status, message in (
             ("ceph18", 1, "upgrades the storage to Ceph 18 (m1 has 16, m2 has 16, m3 has 16)"),
             ("ceph15", 1, "has Ceph 15, which cannot read the storage"),
