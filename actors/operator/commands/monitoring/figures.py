@@ -30,6 +30,7 @@ from fleet.figures.values import DISKS_MAX, PATH_CHARS_MAX, RequestFigures
 from fleet.ingress.records import UNIT as INGRESS_UNIT
 from fleet.records import MACHINES, MOVES, key_of, load_moves, name_in
 from fleet.unitfile import names
+from fleet.wording import first_of
 from kernel.errors import BadRequest, Missing
 
 from ..._state.app_records import contents, find_app
@@ -205,8 +206,7 @@ async def _ask(
             continue  # an error in place of the answer, or an agent's nonsense
         await call.actor.sleep(0)
     if missing := sorted(map(fleet.machine_name, set(machines) - {machine for machine, _ in parts})):
-        more = f" and {len(missing) - NAMES_MAX} more" if missing[NAMES_MAX:] else ""
-        notices.append(f"no usage data from {', '.join(missing[:NAMES_MAX])}{more}: lost or silent")
+        notices.append(f"no usage data from {first_of(missing, NAMES_MAX)}: lost or silent")
     return parts
 
 
