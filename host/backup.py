@@ -142,7 +142,6 @@ class LocalHost:
                 self._ask(unit_verbs.EXCHANGE_HERE(writer.unit, session), bool)
 
     def _output(self, writer: Writer, session: str) -> Iterator[bytes]:
-        size = 0
         heard = time.monotonic()
         answer = _Exchanged([], None, "")
         deadline = heard + self._dump_s
@@ -156,12 +155,11 @@ class LocalHost:
             for stream, data in answer.output:
                 if stream == STDOUT:
                     yield data
-                    size = size + len(data)
                     heard = time.monotonic()
                 else:
                     click.echo(data, err=True, nl=False)
-        if answer.code or not size:
-            how = (answer.error or f"exit status {answer.code}") if answer.code else "its standard output is empty"
+        if answer.code:
+            how = answer.error or f"exit status {answer.code}"
             raise VolumeError(f"the dump command of {writer.unit} has failed: {how}")
 
     def _ask[T](self, command: Command, kind: type[T], seconds: float = _ANSWER_S) -> T:

@@ -8,6 +8,10 @@ from msgspec import Struct
 UNKNOWN_INSTANT = "an earlier version of Argosy made or listed it"
 #: Why a backup counts as unsafe if a check of the repository has found that some of its data is lost.
 DAMAGED = "its data is damaged in the repository"
+#: Why a backup counts as neither complete nor safe until a note or a manifest proves it.
+UNPROVED = "its success has not been recorded"
+#: Why a dump counts as unsafe if the exit status of its command proves nothing.
+UNCHECKED_PIPE = "a failure in its pipe would not be noticed"
 #: Why a backup counts as unsafe if its place among the others is unknown.
 AHEAD = "it is dated in the future, so a clock is or was wrong"
 
@@ -37,7 +41,7 @@ class Snapshot(Struct, frozen=True):
     volume: str
     time: float  # seconds since 1970
     root: str = ""  # UID:GID:MODE of the volume's own directory; empty if it is not known
-    is_complete: bool = True  # False: some files could not be read
+    is_complete: bool = True  # False: some files could not be read, or it is unproved
     unsafe: str = UNKNOWN_INSTANT  # why its files may be of different instants; empty if they are of one
     dump: str = ""  # the unit whose DumpCommand= wrote it; empty if it has the volume's files
     run: str = ""  # the same in all backups that one run of a service made
@@ -56,6 +60,11 @@ class Snapshot(Struct, frozen=True):
     def is_damaged(self) -> bool:
         """Whether some of its data cannot be read."""
         return self.unsafe == DAMAGED
+
+    @property
+    def is_unproved(self) -> bool:
+        """Whether it is unknown if it has all files."""
+        return self.unsafe == UNPROVED
 
     @property
     def is_safe(self) -> bool:

@@ -100,6 +100,13 @@ def _key(part: Snapshot) -> str:
     return f"{part.run}/{part.volume}/{part.dump}".replace(",", "_")  # a comma separates tags
 
 
+def named_parts(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    """The snapshots that a manifest names, which it does only after their success."""
+    keys = {key for one in snapshots if one.volume == MANIFEST for key in _values(one, _PART_TAG)}
+    # A run that repeats an upload leaves several snapshots with one key.
+    return list({key: one for one in snapshots if (key := _key(one)) in keys}.values())
+
+
 def backups_of(snapshots: Sequence[Snapshot], application: str) -> list[AppBackup]:
     """An application's backups, the newest last."""
     own = [one for one in snapshots if one.series == series_of(application) and one.is_complete]

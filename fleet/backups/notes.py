@@ -2,6 +2,10 @@
 
 ``restic tag`` needs the repository to itself, and fails in an append-only one.  So such facts are the tags of a small
 snapshot of their own, a note.
+
+restic also saves a snapshot that lacks files.  So a snapshot of files has :data:`AWAITS_PROOF_TAG`, and is *unproved*
+until a note says that it is proved or incomplete, or an application's manifest names it.  Snapshots without that tag
+need no proof: those of streams, which restic saves whole or not at all, and those of earlier versions.
 """
 
 from __future__ import annotations
@@ -14,10 +18,16 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kernel.backups import DAMAGED, Snapshot
+from kernel.backups import DAMAGED, UNCHECKED_PIPE, UNPROVED, Snapshot
+
+from .catalog import named_parts
 
 #: In the place of a volume's name; no volume can have it.
 NOTE = ":note"
+#: The tag of a snapshot that counts only once its success is recorded.
+AWAITS_PROOF_TAG = "argosy-awaits-proof"
+#: The tag of a dump whose success cannot be known.
+UNCHECKED_PIPE_TAG = "argosy-unchecked-pipe"
 #: The most parts into which restic divides a repository for a check.
 PARTS = 256
 #: Seconds between two checks of a large repository; less than a day, so that each daily backup makes one.
@@ -29,6 +39,7 @@ _CHECKED = re.compile(r"argosy-checked=(\d{1,3})\+(\d{1,3}):(begun|done|failed|d
 class Fact(StrEnum):
     """What a note says about a snapshot.  A later note replaces what an earlier one says about damage."""
 
+    PROVED = "proved"  # restic has read all files
     INCOMPLETE = "incomplete"  # some files could not be read
     SAFE = "safe"  # live files were read, but none changed meanwhile
     DAMAGED = "damaged"
@@ -55,12 +66,18 @@ def applied(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     facts: dict[str, set[str]] = {}
     for key, fact in (pair for one in snapshots if one.volume == NOTE for pair in _facts(one)):
         facts[key] = facts.get(key, set()) - {Fact.DAMAGED if fact == Fact.WHOLE else ""} | {fact}
-    return [_with_facts(one, facts.get(_key(one), set())) for one in snapshots] if facts else list(snapshots)
+    for part in named_parts(snapshots):
+        facts.setdefault(_key(part), set()).add(Fact.PROVED)
+    return [_with_facts(one, facts.get(_key(one), set())) for one in snapshots]
 
 
 def _with_facts(snapshot: Snapshot, facts: set[str]) -> Snapshot:
-    unsafe = DAMAGED if Fact.DAMAGED in facts else "" if Fact.SAFE in facts else snapshot.unsafe
-    return replace(snapshot, unsafe=unsafe, is_complete=snapshot.is_complete and Fact.INCOMPLETE not in facts)
+    is_complete = snapshot.is_complete and Fact.INCOMPLETE not in facts
+    unsafe = "" if Fact.SAFE in facts else UNCHECKED_PIPE if UNCHECKED_PIPE_TAG in snapshot.tags else snapshot.unsafe
+    if is_complete and AWAITS_PROOF_TAG in snapshot.tags and Fact.PROVED not in facts:
+        is_complete = False
+        unsafe = UNPROVED
+    return replace(snapshot, unsafe=DAMAGED if Fact.DAMAGED in facts else unsafe, is_complete=is_complete)
 
 
 def obsolete(remaining: Sequence[Snapshot]) -> list[Snapshot]:

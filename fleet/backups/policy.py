@@ -139,9 +139,10 @@ class Candidate(NamedTuple):
     """A backup, as retention sees it."""
 
     time: float
-    is_usable: bool  # it is complete and not damaged
+    is_usable: bool  # it is not known to be incomplete or damaged
     is_safe: bool
     is_marked: bool = False  # its data may be half-migrated
+    is_unproved: bool = False  # it may lack files
 
 
 _PERIODS: dict[str, Callable[[datetime], object]] = {
@@ -155,11 +156,16 @@ def kept(backups: Sequence[Candidate], policy: Policy) -> set[int]:
     """The positions of the backups that stay, of a list with the newest last.
 
     The last safe one always stays.  One that is not usable displaces no other, and an unsafe one stands for its day,
-    week or month only if that has no safe one.  A marked one displaces no unmarked one.
+    week or month only if that has no safe one.  A marked one displaces no unmarked one, and an unproved one no
+    proved one.
     """
-    unmarked = [number for number, backup in enumerate(backups) if not backup.is_marked]
-    among_unmarked = _kept_of([backups[number] for number in unmarked], policy)
-    return _kept_of(backups, policy) | {unmarked[position] for position in among_unmarked}
+    every = frozenset(range(len(backups)))
+    unmarked = frozenset(number for number in every if not backups[number].is_marked)
+    proved = frozenset(number for number in every if not backups[number].is_unproved)
+    found: set[int] = set()
+    for rivals in map(sorted, {every, unmarked, proved, unmarked & proved}):
+        found.update(rivals[position] for position in _kept_of([backups[number] for number in rivals], policy))
+    return found
 
 
 def _kept_of(backups: Sequence[Candidate], policy: Policy) -> set[int]:

@@ -147,9 +147,8 @@ def origin(cluster: str, is_own: bool) -> str:
 
 def _candidates_for_latest(snapshots: Sequence[Snapshot], volume: str) -> list[Snapshot]:
     """Leave out what a restore has saved, or its repetition would bring back the data that it was to replace."""
-    return preferred(
-        [one for one in snapshots if one.volume == volume and one.is_complete and one.series != BEFORE_RESTORE]
-    )
+    of_volume = (one for one in snapshots if one.volume == volume and one.series != BEFORE_RESTORE)
+    return preferred([one for one in of_volume if one.is_complete or one.is_unproved])
 
 
 def choose(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
@@ -158,6 +157,13 @@ def choose(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapshot:
         found = _candidates_for_latest(snapshots, volume)[-1:]
     else:
         found = [snapshot for snapshot in snapshots if snapshot.id.startswith(wanted)]
+    if wanted == "latest" and found and found[0].is_unproved:
+        complete = [one for one in _candidates_for_latest(snapshots, volume) if one.is_complete and not one.dump]
+        earlier = f", and --snapshot {complete[-1].id[:8]} the last complete one" if complete else ""
+        raise ValueError(
+            f"the latest backup of {volume} may lack files, because {found[0].unsafe}: "
+            f"--snapshot {found[0].id[:8]} selects it anyway{earlier}"
+        )
     if len(found) == 1:
         return found[0]
     if wanted == "latest":
@@ -203,6 +209,8 @@ def warning(snapshot: Snapshot) -> str:
     found = [f"was made by {origin(snapshot.cluster, False)}"] if snapshot.is_foreign else []
     if snapshot.is_damaged:
         found.append("is damaged in the repository, so its restore will probably fail")
+    elif snapshot.is_unproved:
+        found.append(f"may lack files, because {snapshot.unsafe}")
     elif not snapshot.is_safe:
         reason = snapshot.unsafe if snapshot.is_complete else "some files could not be read"
         found.append(f"is unsafe ({reason}): a database in it may start with wrong data, so check it")
@@ -232,7 +240,9 @@ def takeover(snapshots: Sequence[Snapshot], volume: str, policy: Policy, now: fl
 
 
 def _candidate(backup: Snapshot) -> Candidate:
-    return Candidate(backup.time, backup.is_complete and not backup.is_damaged, backup.is_safe, _is_marked(backup))
+    # An unproved backup may have lost only its note, so it does not expire early.
+    is_usable = backup.is_unproved or (backup.is_complete and not backup.is_damaged)
+    return Candidate(backup.time, is_usable, backup.is_safe, _is_marked(backup), backup.is_unproved)
 
 
 def _is_marked(backup: Snapshot) -> bool:

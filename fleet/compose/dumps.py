@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+from ..backups import dump_checks
 from .context import Context, Unit
 from .model import EXTENSION
 from .passwords import Passwords
 
 _ORIGIN = f"{EXTENSION}.dump"
+_NO_COMPRESSION = "restic compresses the dump anyway, and can deduplicate it only if it is not compressed"
+_ABOUT_PIPE = f"has a pipe, and fails if any program in it fails; {_NO_COMPRESSION}"
+_ABOUT_UNCHECKED_PIPE = (
+    "has a pipe in which a failure would not be noticed, so backups save the files too; "
+    f"remove the pipe, or use 'set -o pipefail' in a shell that has it; {_NO_COMPRESSION}"
+)
 
 
 def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
@@ -27,3 +34,5 @@ def translate(context: Context, unit: Unit, passwords: Passwords) -> None:
     else:
         text.add_words(_ORIGIN, "X-Argosy.DumpCommand", words if extension.dump else [])
         text.add(f"{EXTENSION}.dump_of", "X-Argosy.DumpOf", extension.dump_of)
+        if dump_checks.has_pipe(words):
+            text.warn(_ORIGIN, _ABOUT_PIPE if dump_checks.checked(words).is_reliable else _ABOUT_UNCHECKED_PIPE)

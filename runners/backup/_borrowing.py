@@ -60,6 +60,8 @@ class Borrowing:
         self._readings: dict[str, Reading] = {}
         #: The ids of the snapshots that have not become safe.
         self._unconfirmed: list[str] = []
+        #: The ids of those whose borrowed files have not changed, for the caller's note.
+        self.confirmed: list[str] = []
         #: The error of each volume whose upload has failed in the last attempt.
         self.errors: dict[str, VolumeError] = {}
 
@@ -150,16 +152,7 @@ class Borrowing:
         self._readings[volume] = reading._replace(parent=snapshot)
 
     def _confirm(self, saved: Mapping[str, str], loans: Mapping[str, Loans]) -> None:
-        if not saved:
-            return
-        try:
-            found = _find(list(saved.values()))
-            if len(found) < len(saved):
-                raise VolumeError("the new backup has disappeared from the repository")
-            repository.save_note(fact_tags(found, Fact.SAFE))
-        except VolumeError as error:
-            self.errors.update(dict.fromkeys(saved, error))
-            return
+        self.confirmed += saved.values()
         for volume in saved:
             logger.info("%s: saved one instant; %d unchanged files needed no copy", volume, len(loans[volume].places))
 

@@ -6,7 +6,8 @@
    Files that have not changed lately are borrowed from the volume instead (see ``_borrowing.py``).
 4. Upload those copies. A volume that could not be copied is read while it is in use, and marked unsafe if it changes.
 5. Upload the snapshots of step 2, and delete them.
-6. Check the repository and delete expired backups, unless the application's backup does that.
+6. Record in one note which uploads have succeeded.  Until then they are unproved (see ``fleet/backups/notes.py``).
+7. Check the repository and delete expired backups, unless the application's backup does that.
 
 No step changes a volume's data. After a crash, the repository has a snapshot for each upload that had ended, and none
 for the others. A pause ends with this process. Scratch directories stay until ``scratch.sweep`` finds them, and the
@@ -20,6 +21,7 @@ import os
 import stat
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -27,7 +29,9 @@ from pathlib import Path
 from typing import Protocol
 from uuid import uuid4
 
-from fleet.backups import catalog
+from msgspec.structs import replace
+
+from fleet.backups import catalog, dump_checks
 from fleet.backups import volume_backups as backups
 from fleet.backups._history import cost_tag
 from fleet.backups.jobs import (
@@ -43,12 +47,12 @@ from fleet.backups.jobs import (
     exit_status,
     host_name,
 )
-from fleet.backups.notes import Fact
+from fleet.backups.notes import UNCHECKED_PIPE_TAG, Fact, fact_tags
 from fleet.backups.policy import POLICY_TAG
 from fleet.storage.snapshots import time_of
 from fleet.volumes import presence
 from fleet.volumes.writers import Writer
-from kernel.backups import Snapshot
+from kernel.backups import UNCHECKED_PIPE, Snapshot
 from kernel.ports import VolumeError
 
 from ..restic import layout
@@ -71,6 +75,8 @@ HOST_AGAIN_S = 0.5
 #: A dump may have so many bytes, and so many times the size of its volume more: an endless one fills the repository.
 DUMP_BYTES = 2**30
 DUMP_FACTOR = 100
+#: Notes tell a run's snapshots of one volume apart by their milliseconds, so each repeated upload is dated later.
+_APART_S = 0.002
 
 
 class Host(Protocol):
@@ -102,6 +108,9 @@ class BackupRun:
         self._writers: dict[str, list[Writer]] = {}
         self._unsafe: list[Unsafe] = []
         self._failed: dict[str, str] = {}  # the error of each volume
+        self._attempts: Counter[str] = Counter()  # the uploads of each volume
+        self._uploads: dict[str, Snapshot] = {}  # by id, with the fields by which notes name them
+        self._facts: list[tuple[str, Fact]] = []  # for the note of step 6
         self._has_saved = False
         self._dump_s = 0.0
         self._dumps_ended = time.monotonic()
@@ -123,7 +132,7 @@ class BackupRun:
         return exit_status(next(iter(self._unsafe), None), flaw)
 
     def _tend_repository(self) -> Flaw | None:
-        """Take step 6, and return the worst flaw. The backup is repeated after a repair of the repository."""
+        """Take step 7, and return the worst flaw. The backup is repeated after a repair of the repository."""
         rules = self._job.rules
         if self._job.is_frequent and upkeep.makes_room(rules, self._is_own, "\n".join(self._failed.values())):
             self._save()
@@ -137,7 +146,7 @@ class BackupRun:
         return snapshot.volume in self._job.volumes and snapshot.series == self._job.series
 
     def _save(self) -> None:
-        """Take steps 1 to 5, and note which volumes have failed or are unsafe."""
+        """Take steps 1 to 6, and note which volumes have failed or are unsafe."""
         job = self._job
         self._id = uuid4().hex
         self._unsafe.clear()
@@ -154,8 +163,22 @@ class BackupRun:
         self._dumps_ended = time.monotonic()
         has_dumps = any(writer.dump for writers in self._writers.values() for writer in writers)
         self._dump_s = self._dumps_ended - began if has_dumps else 0.0
-        with self._saving_snapshots([volume for volume in volumes if volume in self._replicated]):
-            self._save_files([volume for volume in volumes if volume not in self._replicated])
+        try:
+            with self._saving_snapshots([volume for volume in volumes if volume in self._replicated]):
+                self._save_files([volume for volume in volumes if volume not in self._replicated])
+        finally:
+            self._record_success()
+
+    def _record_success(self) -> None:
+        """Take step 6.  Without that note, the backups of all these volumes have failed."""
+        facts = [(self._uploads[snapshot], fact) for snapshot, fact in self._facts]
+        self._facts = []
+        try:
+            if facts:
+                repository.save_note([tag for snapshot, fact in facts for tag in fact_tags([snapshot], fact)])
+        except VolumeError as error:
+            for volume in sorted({snapshot.volume for snapshot, _ in facts}):
+                self._fail(volume, f"the backup does not count, because its success could not be recorded: {error}")
 
     def _adopt_moment(self) -> str:
         """Return the job's moment if its snapshots exist.  An earlier run of the service may have deleted them."""
@@ -169,29 +192,40 @@ class BackupRun:
         return self._job.moment
 
     def _save_dumps(self, volume: str) -> bool:
-        """Save the dumps of a volume; returns whether they replace its files, because no other unit writes to it."""
+        """Save the dumps of a volume; returns whether they are reliable and cover all its writers."""
         writers = self._writers[volume]
+        suffice = bool(writers) and all(writer.dump for writer in writers)
         for writer in {writer.dump: writer for writer in writers if writer.dump}.values():  # replicas need only one
+            command = dump_checks.checked(writer.dump)
+            if not command.is_reliable:
+                suffice = False
+                logger.warning("%s: saving the files too; in the dump of %s, %s", volume, writer.unit, UNCHECKED_PIPE)
             with self._reporting(volume):
-                options = self._options(volume, SAFE_TAG, DUMP_TAG + writer.unit, is_dump=True)
-                repository.save_dump(partial(self._dump, volume, writer), options)
+                tag = SAFE_TAG if command.is_reliable else UNCHECKED_PIPE_TAG
+                options = self._options(volume, tag, DUMP_TAG + writer.unit, is_dump=True)
+                repository.save_dump(partial(self._dump, volume, replace(writer, dump=command.words)), options)
                 self._has_saved = True
                 logger.info("%s: saved the dump of %s", volume, writer.unit)
-        return bool(writers) and all(writer.dump for writer in writers) and volume not in self._failed
+        return suffice and volume not in self._failed
 
     def _dump(self, volume: str, writer: Writer) -> Iterator[bytes]:
-        """Yield the output of a unit's dump command, and fail if it is implausibly large for its volume."""
+        """Yield the output of a unit's dump command, and fail if it is empty or implausibly large for its volume."""
         with ExitStack() as cleanup:
             bytes_left = DUMP_BYTES + DUMP_FACTOR * (
                 self._replicated.get(volume) or size_of(self._open(volume, cleanup).folder)
             )
+        head = b""
         for piece in self._host.dump(writer):
+            head += piece[: dump_checks.HEAD_BYTES - len(head)]
             bytes_left -= len(piece)
             if bytes_left < 0:
                 raise VolumeError(f"the dump of {writer.unit} is over {DUMP_FACTOR} times as large as the volume")
             if self._moment and self._snapshots is not None:
                 self._snapshots.check_room()
             yield piece
+        if dump_checks.is_empty(head):
+            how = " apart from the compression" if head else ""
+            raise VolumeError(f"the dump command of {writer.unit} has failed: its standard output is empty{how}")
 
     @contextmanager
     def _saving_snapshots(self, volumes: list[str]) -> Iterator[None]:
@@ -249,6 +283,7 @@ class BackupRun:
                 copies = capture(self._base, opened, self._find_writers, self._job.max_pause, cleanup, borrowing.choose)
                 if (done := borrowing.save(copies)) is None:
                     continue
+                self._facts += [(one, fact) for one in borrowing.confirmed for fact in (Fact.PROVED, Fact.SAFE)]
                 for volume in done:
                     with self._reporting(volume):
                         if volume in borrowing.errors:
@@ -258,7 +293,8 @@ class BackupRun:
     def _upload_unconfirmed(
         self, volume: str, folder: str, options: Sequence[str], instant: float, check: Callable[[], None]
     ) -> str:
-        return self._upload(volume, folder, UNSAFE_TAG + Unsafe.CANNOT_COPY.name, False, instant, check, options)
+        tag = UNSAFE_TAG + Unsafe.CANNOT_COPY.name
+        return self._upload_unproved(volume, folder, tag, instant, check, options)
 
     def _find_writers(self, volumes: list[str]) -> Callable[[], set[int]]:
         """Return a function that finds the current processes of the units that write to these volumes."""
@@ -299,7 +335,7 @@ class BackupRun:
         if not snapshot:
             return
         if may_be_safe and before == _fingerprint(directory):
-            repository.note_fact(snapshot, Fact.SAFE)
+            self._facts.append((snapshot, Fact.SAFE))
             logger.info("%s: saved one instant, since no file has changed", volume)
         else:
             self._unsafe.append(why.cause)
@@ -313,18 +349,29 @@ class BackupRun:
         reads_all: bool,
         instant: float,
         check: Callable[[], None] = lambda: None,
-        more_options: Sequence[str] = (),
     ) -> str:
-        """Upload a folder, and return the id of its snapshot, or an empty string if the volume has no data yet.
+        """As :meth:`_upload_unproved`, for a snapshot that step 6 proves.
 
         Unless ``reads_all`` is set, restic skips the files whose times have not changed.
         """
+        if snapshot := self._upload_unproved(volume, folder, tag, instant, check, ["--force"] if reads_all else []):
+            self._facts.append((snapshot, Fact.PROVED))
+        return snapshot
+
+    def _upload_unproved(
+        self, volume: str, folder: str, tag: str, instant: float, check: Callable[[], None], more_options: Sequence[str]
+    ) -> str:
+        """Upload a folder, and return the id of its snapshot, or an empty string if the volume has no data yet."""
         info = os.stat(folder)
         root = f"{backups.ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
-        options = [*self._options(volume, tag, root, *_layout_tags(folder)), repository.time_option(instant)]
-        options += more_options
-        if reads_all:
-            options.append("--force")
+        moment = round(instant + self._attempts[volume] * _APART_S, 3)
+        self._attempts[volume] += 1
+        options = [*self._options(volume, tag, root, *_layout_tags(folder)), repository.time_option(moment)]
+        if snapshot := self._save_folder(volume, folder, [*options, *more_options], check):
+            self._uploads[snapshot] = Snapshot(snapshot, volume, moment, run=self._id, series=self._job.series)
+        return snapshot
+
+    def _save_folder(self, volume: str, folder: str, options: Sequence[str], check: Callable[[], None]) -> str:
         if any(not name.startswith(backups.STAGING_PREFIX) for name in os.listdir(folder)):
             snapshot = repository.save_files(folder, options, check)
             self._has_saved = True
@@ -372,8 +419,11 @@ class BackupRun:
         try:
             yield
         except (VolumeError, OSError) as error:
-            logger.warning("%s: %s", volume, error)
-            self._failed[volume] = str(error)
+            self._fail(volume, str(error))
+
+    def _fail(self, volume: str, error: str) -> None:
+        logger.warning("%s: %s", volume, error)
+        self._failed[volume] = error
 
 
 def _layout_tags(folder: str) -> list[str]:

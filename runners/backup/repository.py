@@ -19,7 +19,7 @@ from uuid import uuid4
 from fleet.backups._known_repositories import about_missing
 from fleet.backups.catalog import MANIFEST
 from fleet.backups.jobs import CLUSTER_TAG, DUMP_FILE, RUN_TAG
-from fleet.backups.notes import NOTE, Fact, fact_tags
+from fleet.backups.notes import AWAITS_PROOF_TAG, NOTE, Fact, fact_tags
 from fleet.backups.volume_backups import INCOMPLETE_TAG, STAGING_PREFIX, secrets_of
 from fleet.cluster.lineage import REPLACES_TAG, Lineage
 from kernel.backups import Repository, Snapshot
@@ -27,7 +27,7 @@ from kernel.ports import VolumeError
 
 from ..restic._proxy import routed
 from ..restic.listing import more_connections
-from ..restic.process import Check, Restic, Source, require_restic
+from ..restic.process import Check, Restic, Result, Source, require_restic
 from ..storage.lineage import read_lineage
 from ..volumes.restic import LOCK_S, READ_CONFIG, id_in, read_listing, read_snapshots, snapshot_ids
 
@@ -121,17 +121,28 @@ def time_option(moment: float) -> str:
 
 
 def save_files(folder: str, options: Sequence[str], check: Check = lambda: None) -> str:
-    """Back a directory up, and return the id; an exception of ``check`` interrupts that."""
+    """Back a directory up, and return the id; an exception of ``check`` interrupts that.
+
+    The backup counts only once the caller has noted :attr:`Fact.PROVED` about it.
+    """
     staging = f"{glob.escape(os.path.realpath(folder))}/**/{STAGING_PREFIX}*-*"
-    snapshot, errors = _save([*options, f"--exclude={staging}", "."], folder=folder, check=check)
-    if unread := re.search(r"^error(?!.*no such file or directory).*", errors, re.MULTILINE):
+    arguments = [*options, f"--tag={AWAITS_PROOF_TAG}", f"--exclude={staging}", "."]
+    snapshot, result = _save(arguments, folder=folder, check=check, tolerated=_PARTIAL)
+    if unread := _about_unread(result):
         try:
             note_fact(snapshot, Fact.INCOMPLETE)
         finally:  # Earlier versions read only the tag, and it needs less room than a note.
             with suppress(VolumeError):
                 tag(snapshot, add=INCOMPLETE_TAG)
-        raise VolumeError(f"the backup lacks files that could not be read ({unread[0][:300]})")
+        raise VolumeError(f"the backup lacks files that could not be read ({unread[:300]})")
     return snapshot
+
+
+def _about_unread(result: Result) -> str:
+    """Why a backup lacks files; empty if it lacks at most some that were deleted meanwhile."""
+    if errors := re.findall(r"^error.*", result.errors, re.MULTILINE):
+        return next((line for line in errors if "no such file or directory" not in line), "")
+    return result.message if result.status else ""
 
 
 def save_dump(source: Source, options: Sequence[str]) -> None:
@@ -193,12 +204,17 @@ def _delete(ids: list[str]) -> None:
 
 
 def _save(
-    arguments: list[str], folder: str = "/", check: Check = lambda: None, source: Source = tuple, is_logged: bool = True
-) -> tuple[str, str]:
-    """Returns the new snapshot's id, and restic's complaints."""
+    arguments: list[str],
+    folder: str = "/",
+    check: Check = lambda: None,
+    source: Source = tuple,
+    is_logged: bool = True,
+    tolerated: int = 0,
+) -> tuple[str, Result]:
+    """Returns the new snapshot's id, and how restic has ended."""
     own = [option for tag in cluster_tags() if (option := f"--tag={tag}") not in arguments]
     result = restic().run(
-        ["backup", *own, *arguments], LOCK_S, folder=folder, check=check, source=source, tolerated=_PARTIAL
+        ["backup", *own, *arguments], LOCK_S, folder=folder, check=check, source=source, tolerated=tolerated
     )
     text = result.output.decode(errors="replace")
     if not (found := re.search(r"^snapshot (\w+) saved", text, re.MULTILINE)):
@@ -207,4 +223,4 @@ def _save(
         logger.warning("%s", result.errors)
     if is_logged:
         logger.info("%s", "; ".join(re.findall(r"^(?:Added|processed) .*", text, re.MULTILINE)))
-    return found[1], result.errors
+    return found[1], result
