@@ -16,8 +16,8 @@ from typing import NamedTuple
 #: An empty stream is shorter than this in every compressed format.
 HEAD_BYTES = 512
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
-#: The option, unless a command goes on without it.
-_PIPEFAIL = re.compile(r"\bpipefail(?![ )]*(2>|\|\|))")
+#: A command that goes on if its shell lacks the option.
+_OPTIONAL_PIPEFAIL = re.compile(r"pipefail[ )]*(2>|\|\|)")
 _SHELL = re.compile(r"(\S*/)?(a|ba|da)?sh -[a-z]*c")
 #: A command without control structures, in which no quoted ``|`` could be the pipe of another shell.
 _EXPANSION = r"""\$\([^()|'"`\\]*\)|\$\{[^{}|'"`\\]*\}|\$(?![({'])"""
@@ -44,7 +44,8 @@ class Checked(NamedTuple):
 
 def has_pipe(words: Sequence[str]) -> bool:
     """Whether a command may have a pipe, and does not see to ``pipefail`` itself."""
-    return any(map(_PIPE.search, words)) and not any(map(_PIPEFAIL.search, words))
+    text = " ".join(words)
+    return bool(_PIPE.search(text)) and ("pipefail" not in text or bool(_OPTIONAL_PIPEFAIL.search(text)))
 
 
 def checked(words: Sequence[str]) -> Checked:
