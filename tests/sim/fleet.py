@@ -22,6 +22,7 @@ from actors.replica.messages import ChangeConfig, Propose, TransferLeadership
 from actors.replica.state import PeerSettings, Replica
 from actors.stand_in.stand_in import TICK_S, StandIn
 from actors.store_client import to_json
+from brain.keyspace import FORMAT
 from brain.protocol import EXTERNAL
 from brain.raft import Settings
 from fleet.cluster.leases import is_large_fleet
@@ -449,7 +450,7 @@ def play(
             raise FleetFailure(fleet.report(f"an index differs from its recomputation: {differences[0]}"))
         replicas = _check_replicas(fleet)
         packed = sum(replica.store.live.sets.count for replica in replicas)
-        compact = sum(replica.snapshot_is_compact for replica in replicas)
+        compact = sum(one.store.is_compact and one.snapshot_revision >= one.store.live[FORMAT].mod for one in replicas)
         moves = fleet.books.starts - len(names)
         return Outcome(world.trace, world.steps, fleet.books.starts, moves, packed, compact)
 

@@ -258,8 +258,7 @@ class HalfDead(HalfDeadSite):
         for machine in self.fleet.machines:
             self.strike(machine.name, fault)
         self.world.run(TOLD_S + 5.0)
-        if self.pager is not None:
-            self.pager.check()
+        self.pager.check()
 
     def _disturb_others(self, victim: str, delay_s: float) -> None:
         """Plan a brief fault of another machine, or of all.  No time is stated until it is over."""
@@ -305,8 +304,7 @@ class HalfDead(HalfDeadSite):
 
         self.world.run(LEASE_S)
         self.wait(is_settled, 60.0)
-        if self.pager is not None:
-            self.pager.check()
+        self.pager.check()
 
 
 @contextmanager
