@@ -57,7 +57,6 @@ SERVICE_TABLE: ColumnsOf[ServiceRow] = [
     ("HEALTHY", lambda row: f"{row.healthy}/{row.units}"),
     ("DETAIL", lambda row: row.detail),
 ]
-SERVICE_COLUMNS = show.for_plain_rows(SERVICE_TABLE)
 Status = dict[str, Any]
 
 

@@ -25,7 +25,6 @@ APP_TABLE: ColumnsOf[app_verbs.AppRow] = [
     ("HEALTHY", lambda row: f"{row.healthy}/{row.units}"),
     ("DETAIL", lambda row: row.detail),
 ]
-APP_COLUMNS = show.for_plain_rows(APP_TABLE)
 _SCHEDULE_COLUMNS: ColumnsOf[ScheduleRow] = [
     ("JOB", lambda row: row.unit),
     ("SCHEDULE", lambda row: row.schedule),

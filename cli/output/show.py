@@ -257,7 +257,6 @@ MACHINE_USAGE_TABLE: ColumnsOf[MachineRow] = [
     MACHINE_TABLE[-1],
 ]
 MACHINE_COLUMNS = for_plain_rows(MACHINE_TABLE)
-MACHINE_USAGE_COLUMNS = for_plain_rows(MACHINE_USAGE_TABLE)
 ROLLOUT_COLUMNS: Columns = [
     ("UNIT", "unit"),
     ("PHASE", lambda row: row.get("phase", row.get("change"))),
@@ -266,8 +265,8 @@ ROLLOUT_COLUMNS: Columns = [
 ]
 
 
-def _kinds_of(texts: list[str] | None) -> list[str]:
-    return ["unknown"] if texts is None else sorted({text.partition(":")[0] for text in texts})
+def _kinds_of(texts: list[str]) -> list[str]:
+    return sorted({text.partition(":")[0] for text in texts})
 
 
 def problems(found: Sequence[tuple[str, str]]) -> list[str]:

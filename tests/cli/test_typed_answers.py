@@ -148,4 +148,3 @@ def test_json_has_exactly_the_keys_that_the_host_has_sent() -> None:
     with open_shell() as shell:
         shell.relay = lambda verb, args: [row]
         assert msgspec.json.decode(shell.ok("machine", "list", "--json")) == [row]
-        assert shell.ok("machine", "list").endswith(" unknown\n"), "a host that reports no problems may have some"

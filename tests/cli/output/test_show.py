@@ -39,8 +39,8 @@ def test_top_names_problems_and_does_not_count_a_completed_job_as_down(capsys: p
 
 def test_the_machine_table_summarizes_problems_and_the_full_texts_have_a_limit() -> None:
     rows = [{"name": f"m{n}", "problems": ["disk full: /data", "engine down: start it"]} for n in range(6)]
-    table = show.lines([*rows, {"name": "of an older host"}], show.MACHINE_COLUMNS)
-    assert [line[-1] for line in (table[0], table[1], table[-1])] == ["PROBLEMS", "disk full,engine down", "unknown"]
+    table = show.lines(rows, show.MACHINE_COLUMNS)
+    assert [line[-1] for line in table[:2]] == ["PROBLEMS", "disk full,engine down"]
     assert show.machine_problems(rows)[show.PROBLEMS_SHOWN :] == [
         "2 more problems; `argosy machine list --json` has all"
     ]

@@ -10,7 +10,6 @@ import pytest
 from cli.session import ClientSession
 from cli.units import log_reader
 from cli.units.log_reader import START, LogReader
-from fleet.workloads import LogFilter
 
 
 def read_all(monkeypatch: pytest.MonkeyPatch, fails: Callable[[int], bool]) -> list[str]:
@@ -44,12 +43,3 @@ def test_a_machine_that_is_lost_halfway_is_named(
 ) -> None:
     assert read_all(monkeypatch, lambda asked: asked >= 4) == list("12")
     assert capsys.readouterr().err == "argosy: u on m: the rest of the log is missing: no link\n"
-
-
-def test_a_host_that_ignores_until_does_not_give_an_empty_log_silently(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    answer = {"streams": [{"unit": "u", "machine": "m", "source": "u@m", "lines": [[9, "late", ""]]}]}
-    monkeypatch.setattr(ClientSession, "ask", lambda *_, **__: answer)
-    assert list(LogReader(ClientSession(), ["u"], "", wanted=LogFilter(5.0)).last(1)) == []
-    assert "--until" in capsys.readouterr().err

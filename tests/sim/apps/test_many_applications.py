@@ -51,7 +51,8 @@ def calls(work):
     """Return how often each function is called, by its qualified name."""
     with cProfile.Profile(builtins=False) as profile:
         work()
-    return sum((Counter({entry.code.co_qualname: entry.callcount}) for entry in profile.getstats()), Counter())
+    entries = (entry for entry in profile.getstats() if not isinstance(entry.code, str))
+    return sum((Counter({entry.code.co_qualname: entry.callcount}) for entry in entries), Counter())
 
 
 def test_a_voter_accepts_the_generated_records_and_replaces_a_lost_machine(voter):
