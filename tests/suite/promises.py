@@ -107,6 +107,9 @@ GUARANTEES = {
     "the previous release is upgraded while it runs": (
         "real/updates/test_upgrade.py::test_a_cluster_of_an_earlier_version_is_upgraded_machine_by_machine[previous]"
     ),
+    "the data of an old release opens": (
+        "real/updates/test_older_applications.py::test_secrets_volumes_applications_and_backups_of_an_older_release_work[0.4.0]"
+    ),
     "acknowledged writes survive a crash of all hosts": "real/faults/test_faults.py::test_all_are_killed_at_once_under_load",
     "a snapshot restores the cluster": "real/membership/test_repair.py::test_a_snapshot_is_saved_and_restored_elsewhere",
     "a release is undone with its data": (
