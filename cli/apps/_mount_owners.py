@@ -194,7 +194,7 @@ class _Chooser:
         """The volumes that a machine has, or that the live release may create at any time."""
         rows = self._session.fetch(volume_verbs.LIST.query())
         mounted = (volume for spec in self._live.values() if spec.container for volume in named_volumes(spec.container))
-        return {*mounted, *(row.volume for row in rows if row.state != "importing")}
+        return {*mounted, *(row.volume for row in rows if row.is_volume)}
 
     def _has_other_user(self, unit: str) -> bool:
         """Whether the live release has a unit with another ``User=``."""

@@ -27,7 +27,9 @@ _REPOSITORY_S = 15.0
 def count_down(session: ClientSession, name: str) -> None:
     """Name the cluster, the volumes and their last backup, and exit if the user presses Ctrl-C in time."""
     rows = session.fetch(volume_verbs.LIST.query())
-    volumes = sorted({row.volume for row in rows if row.volume.startswith(scoped(name, ""))})
+    volumes = sorted(
+        {row.volume for row in rows if row.volume.startswith(scoped(name, "")) and row.state != volume_verbs.LEFT}
+    )
     if not volumes:
         return
     members = session.fetch(cluster_verbs.STATUS.query()).members

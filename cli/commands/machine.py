@@ -198,7 +198,11 @@ def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: b
 
     from ..output.countdown import wait_for_cancel
 
-    rows = [row for row in session.fetch(volume_verbs.LIST.query()) if row.machine == name]
+    rows = [
+        row
+        for row in session.fetch(volume_verbs.LIST.query())
+        if row.machine == name and row.state != volume_verbs.LEFT
+    ]
     volumes = [row.volume for row in rows if row.kind == "local" and (force or row.state == "lost")]
     if not volumes:
         return

@@ -26,8 +26,9 @@ from fleet.backups import volume_backups as backups
 from fleet.backups.jobs import PAUSE_S, PAUSE_S_MAX, BackupJob, Flaw
 from fleet.backups.policy import Policy, PolicyChange
 from fleet.sizes import format_size
-from fleet.storage.snapshots import KEPT_S, is_name
+from fleet.storage.snapshots import is_name
 from fleet.unitfile import syntax
+from fleet.volumes import kept
 from kernel.backups import Snapshot
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
@@ -287,7 +288,7 @@ def volume_snapshots(session: ClientSession, name: str, delete: str) -> Answer:
         ("SNAPSHOT", lambda row: row.snapshot),
         ("TIME", lambda row: _utc(row.time)),
         ("EXPIRES", lambda row: "not during maintenance" if row.is_held else _utc(row.expires)),
-        ("SIZE", lambda row: format_size(row.size)),
+        ("SIZE", lambda row: format_size(row.size) if row.is_measured else "unknown"),
     ]
     return Answer(reply.plain, Table.of(rows, columns))
 
@@ -433,6 +434,9 @@ def volume_dump(session: ClientSession, name: str, repository: str | None, snaps
         volume=name, repository=repository or "", snapshot=snapshot, machine=machine or ""
     )
     opened = session.fetch(query, REPOSITORY_S)
+    if opened.snapshot:
+        warn(f"backup {opened.snapshot[:8]} has the dump of {name} as of {_utc(opened.time)}")
+    print_warnings(list(opened.warnings))
     for piece in _pieces(session, opened.machine, opened.session):
         click.echo(piece, nl=False)
 
@@ -539,7 +543,7 @@ def volume_restore(
     row = session.fetch(volume_verbs.RESTORE.query_of(request))
     if row.kept_as:
         how = f"'argosy volume restore {name} --snapshot {row.kept_as}' brings it back"
-        warn(f"the present data is kept for {KEPT_S / 86400:g} days: {how}")
+        warn(f"{kept.PROMISE}: {how}")
     elif (overwrite or not machine) and not in_place:
         warn(
             f"data that the backup replaces is deleted; until it has arrived, 'argosy volume cancel {name}' keeps that"

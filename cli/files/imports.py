@@ -76,11 +76,7 @@ def fill_volumes(
     ``homes``: the machines of those that belong beside existing data.  ``synced``: those that get later edits.
     ``handovers``: those whose files get another owner.
     """
-    known = (
-        {row.volume: row for row in session.fetch(volume_verbs.LIST.query()) if row.state != "importing"}
-        if imports
-        else {}
-    )
+    known = {row.volume: row for row in session.fetch(volume_verbs.LIST.query()) if row.is_volume} if imports else {}
     notes = []
     sizes = {}
     synced = synced or {}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
@@ -44,6 +45,40 @@ def dump_for(snapshots: Sequence[Snapshot], volume: str, wanted: str) -> Snapsho
         if dumps:
             return dumps[0]
     return backups.choose_dump(snapshots, volume, wanted)
+
+
+def about_dump(snapshots: Sequence[Snapshot], dump: Snapshot) -> tuple[str, ...]:
+    """Return what to tell whoever loads a dump: its warning, and the volume's latest backup if that is newer."""
+    try:
+        latest = backups.choose(snapshots, dump.volume, "latest")
+    except ValueError:
+        latest = dump
+    found = [backups.warning(dump)]
+    if latest.time > dump.time and not (dump.run and latest.run == dump.run):
+        content, command = ("a dump", "dump") if latest.dump else ("the files", "restore")
+        found.append(
+            f"backup {latest.id[:8]} is newer, and has {content} as of {_utc(latest.time)}: "
+            f"'argosy volume {command} {dump.volume} --snapshot {latest.id[:8]}' uses it"
+        )
+    return tuple(filter(None, found))
+
+
+def about_newer_files(snapshots: Sequence[Snapshot], backup: catalog.AppBackup) -> list[str]:
+    """Return a warning for each volume that has a newer safe backup than its part of the application's latest."""
+    found = []
+    for volume, part in backup.volumes.items():
+        files = backups.preferred([one for one in snapshots if one.volume == volume and not one.dump])
+        newer = [one for one in files if one.time > part.time and one.is_safe and one.series != backups.BEFORE_RESTORE]
+        found += [
+            f"{volume} has a newer safe backup, as of {_utc(one.time)}: "
+            f"'argosy volume restore {volume} --snapshot {one.id[:8]}' restores it"
+            for one in newer[-1:]
+        ]
+    return found
+
+
+def _utc(moment: float) -> str:
+    return f"{datetime.fromtimestamp(moment, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def dumps_of(backup: catalog.AppBackup, volume: str) -> list[Snapshot]:

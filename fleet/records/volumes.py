@@ -207,6 +207,8 @@ class VolumeOperation(Record, frozen=True, kw_only=True, omit_defaults=True):
     spares: bool = False
     #: The id of the earlier restore whose kept data it brings back.
     returns: str = ""
+    #: Whether the operator has given up the data that it has left on its source.
+    is_source_forgotten: bool = False
 
     # -- of an import ------------------------------------------------------------------------------
 

@@ -7,6 +7,7 @@ from kernel.errors import BadRequest, Failed
 from ..records import VolumeOperation, VolumePhase
 from ..unitfile import names
 from ..unitfile.spec import UnitSpec
+from ..volumes import kept
 from ..volumes.operations import RUNNING_MAX
 from . import volume_plans as plans
 from .placement import Placements
@@ -42,7 +43,10 @@ def by_machine(spec: UnitSpec, state: Placements) -> dict[str, list[str]]:
 
 
 def failure(volume: str, state: Placements) -> str:
-    """Why the last attempt to move a volume along has failed, until the next one is due."""
+    """Why a volume may not move along, or why the last attempt has failed, until the next one is due."""
+    for machine in state.volumes.copies(volume):
+        if loss := kept.obstacle(state.volumes.operations(volume), [volume], machine):
+            return loss
     for last in state.volumes.operations(volume)[-1:]:
         if last.is_automatic and last.phase is VolumePhase.FAILED and state.now - last.since < AGAIN_S:
             return last.reason

@@ -51,6 +51,7 @@ ADVICE = {
     "no-backup-password": Advice(Cost.NO_BACKUP_POSSIBLE, "Backups have no password yet."),
     "in-memory": Advice(Cost.LOST_DATA, "A reboot would erase a host path or a repository."),
     "no-backup": Advice(Cost.LOST_DATA, "A volume or a host path has no scheduled backup."),
+    "left-copy": Advice(Cost.LOST_DATA, "A machine has a volume's data from before a restore on another machine."),
     "unsafe-backup": Advice(Cost.LOST_DATA, "A backup is set up to read files while they change."),
     "short-history": Advice(Cost.LOST_DATA, "The number of kept backups cuts their history below a week."),
     "open-database": Advice(Cost.INTRUSION, "A database's port is published on all addresses."),

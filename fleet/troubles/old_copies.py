@@ -1,8 +1,10 @@
-"""The trouble of data that a unit has left on a lost machine."""
+"""The findings about data that a unit has left on another machine."""
 
 from __future__ import annotations
 
-from ..records import FormerVolume
+from ..records import FormerVolume, VolumeOperation
+from ..volumes import kept
+from .report import Check, Problem
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
 
@@ -26,4 +28,18 @@ def left_behind(volume: str, former: FormerVolume, copy: Copy) -> Trouble:
         remedy=f"{when}, mount the volume {mounted} in its place and deploy. To continue without the old data",
         fix=argosy("volume", "forget", volume),
         details=argosy("volume", "list"),
+    )
+
+
+def left_by_restore(restore: VolumeOperation) -> Problem:
+    """A running machine has the data that a volume had before it was restored on another."""
+    return Problem(
+        check=Check.MACHINES,
+        id=f"left-copy/{restore.source}/{restore.volume}",
+        machine=restore.source_name,
+        summary=f"{restore.source_name} has an unused copy of {restore.volume}",
+        reason=f"the volume was restored on {restore.target_name}, and this copy may have data that the backup lacked",
+        remedy=f"Save what you need of it, delete it on {restore.source_name}, and then forget it",
+        fix=kept.forget_command(restore),
+        details=argosy("volume", "snapshots", restore.volume),
     )

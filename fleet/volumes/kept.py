@@ -2,11 +2,14 @@
 
 It stays where it was: in the restore's staging directory, or on the machine that the volume has left.  The record of
 the restore is the only one that tells of it.  Operators see it as a snapshot, like that of a replicated volume.
+
+Argosy never deletes the data on a machine that the volume has left.  That is a *left copy*, also once it has expired.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import shlex
+from collections.abc import Container, Iterable, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -19,6 +22,11 @@ from ..storage.snapshots import VolumeSnapshot
 RECLAIMED = b"/_argosy/volume-reclaimed"
 #: The most entries of that record.
 RECLAIMED_MAX = 20
+#: What a restore says about the data that it replaces, before it begins.
+PROMISE = (
+    f"the present data is kept for {snapshots.KEPT_S / 86400:g} days, unless its disk fills up or "
+    f"{snapshots.KEPT_MAX} more restores follow"
+)
 #: The end of a refusal for lack of room.
 NO_KEEP = "; --no-keep gives the present data up instead"
 #: A disk is about to fill up with less than this share free, but never with more than so many bytes.
@@ -37,6 +45,13 @@ class Kept(NamedTuple):
     def machine(self) -> str:
         """The id of the machine that has it."""
         return self.operation.target if self.is_staged else self.operation.source
+
+    @property
+    def release_command(self) -> str:
+        """The command line that gives it up."""
+        if self.is_staged:
+            return delete_command(self.operation.volume, self.snapshot)
+        return forget_command(self.operation)
 
 
 class Reclamation(Record, frozen=True):
@@ -61,9 +76,8 @@ class Reclaimed(Record, frozen=True):
 
 def of_operation(operation: VolumeOperation) -> list[Kept]:
     """What a restore keeps once it is done: the volume's own data first, then what ``--overwrite`` has replaced."""
-    is_left = operation.source not in ("", operation.target) and not operation.sets_aside
     places = []  # for each copy, whether it is staged
-    if operation.keeps and is_left:
+    if operation.keeps and _leaves_copy(operation):
         places.append(False)
     if operation.keeps and operation.replaces:
         places.append(True)
@@ -85,7 +99,57 @@ def of_volume(operations: Iterable[VolumeOperation], volume: str) -> list[Kept]:
         if volume in operation.copied and operation.phase is VolumePhase.DONE:
             found = [one for one in found if not _is_ended_by(one, operation)]
             found += of_operation(operation) if operation.kept_until else []
-    return found
+    return [one for one in found if one.is_staged or not one.operation.is_source_forgotten]
+
+
+def on_machine(operations: Sequence[VolumeOperation], machine: str) -> list[Kept]:
+    """What a machine keeps of all volumes."""
+    volumes = sorted({one.volume for one in operations if one.kept_until})
+    return [one for volume in volumes for one in of_volume(operations, volume) if one.machine == machine]
+
+
+def obstacle(operations: Sequence[VolumeOperation], volumes: Iterable[str], machine: str) -> str:
+    """Why some volumes may not be deleted from a machine, even after a copy; empty if nothing is kept with them."""
+    for volume in volumes:
+        for one in of_volume(operations, volume):
+            if one.is_staged and one.machine == machine:
+                return refusal(volume, one.snapshot)
+    return ""
+
+
+def refusal(volume: str, snapshot: VolumeSnapshot) -> str:
+    """The error for an operation that would delete the data from before a restore."""
+    return (
+        f"{volume} would lose {snapshot.label}, its data from before a restore; wait until that expires, or delete it "
+        f"with '{delete_command(volume, snapshot)}'"
+    )
+
+
+def delete_command(volume: str, snapshot: VolumeSnapshot) -> str:
+    """The command line that deletes a snapshot."""
+    return shlex.join(["argosy", "volume", "snapshots", volume, "--delete", snapshot.label])
+
+
+def forget_command(restore: VolumeOperation) -> str:
+    """The command line that gives up a left copy."""
+    return shlex.join(["argosy", "volume", "forget", restore.volume, restore.source_name])
+
+
+def left_copies(operations: Iterable[VolumeOperation], machines: Container[str]) -> list[VolumeOperation]:
+    """The restores whose sources still have a left copy; ``machines``: those that belong to the cluster."""
+    found: dict[tuple[str, str], VolumeOperation] = {}
+    for operation in (one for one in operations if one.phase is VolumePhase.DONE):
+        for volume in operation.copied:
+            found.pop((volume, operation.target), None)
+        is_same_data = operation.volume in operation.shared and not operation.returns  # A return never copies.
+        if _leaves_copy(operation) and not is_same_data:
+            found[operation.volume, operation.source] = operation
+    return [one for one in found.values() if one.source in machines and not one.is_source_forgotten]
+
+
+def _leaves_copy(operation: VolumeOperation) -> bool:
+    is_elsewhere = operation.source not in ("", operation.target)
+    return operation.kind == "restore" and is_elsewhere and not (operation.sets_aside or operation.stored)
 
 
 def _is_ended_by(kept: Kept, later: VolumeOperation) -> bool:

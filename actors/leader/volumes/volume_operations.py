@@ -23,8 +23,8 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import Item
 from fleet.apps import volume_conversions as conversions
-from fleet.records import ALIVE, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of, name_in
-from fleet.volumes import operations
+from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of, name_in
+from fleet.volumes import kept, operations
 from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
 from fleet.volumes.usage import is_awaited
 from kernel._defects import report_if_defect
@@ -67,7 +67,7 @@ class _Outdated(ExpectedError):
 class VolumeOperations(LeaderActor):
     """Has one task for each operation that is not finished."""
 
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (VOLUME_OPERATIONS, VOLUMES, ALIVE)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (VOLUME_OPERATIONS, VOLUMES, ALIVE, MACHINES)
     OBSERVE_S: ClassVar[float] = RETRY_S
 
     def __init__(self, machine: str, ports: Ports, raft_ref: Ref, router: Router) -> None:
@@ -108,11 +108,13 @@ class VolumeOperations(LeaderActor):
     def _forget_expired(self, finished: list[VolumeOperation]) -> None:
         """End the tasks of finished operations, and delete old records unless kept data or waiting units need them."""
         newest = {operation.volume: operation for operation in stored_operations(self.items)}
+        machines = {name_in(MACHINES, key) for key in self.items(MACHINES)} if finished else set()
+        with_copies = {operation.id for operation in kept.left_copies(stored_operations(self.items), machines)}
         for number, operation in enumerate(reversed(finished)):
             self._runs.pop(operation.id, None)
             is_old = number >= KEPT_MAX or self.wall() - operation.since > KEPT_S
             is_needed = operation.kept_until or (is_awaited(operation) and newest[operation.volume].id == operation.id)
-            if is_old and not is_needed:
+            if is_old and not is_needed and operation.id not in with_copies:
                 self.propose(commands.delete(key_of(VOLUME_OPERATIONS, operation.id)), term=self.term)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:

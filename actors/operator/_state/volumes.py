@@ -8,7 +8,7 @@ from fleet.apps.project import scoped
 from fleet.records import STORAGE_ID, VOLUMES, VolumeCopy, VolumeOperation, key_of, name_in, names_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from fleet.volumes import _emptying, usage
+from fleet.volumes import _emptying, kept, usage
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Volumes
 
@@ -112,3 +112,10 @@ async def own_storage(call: Call) -> StorageCluster | None:
     """Return the replicated storage if this cluster's own machines serve it."""
     cluster = cluster_of(await call.read(lambda store: store.live.get(CLUSTER), linearizable=False))
     return cluster if cluster is not None and cluster.members else None
+
+
+def left_copies(fleet: FleetMirror) -> list[VolumeOperation]:
+    """Return the restores that have left a volume's former data on a machine, where no unit uses it."""
+    operations = inventory.volume_operations(fleet.items)
+    found = kept.left_copies(operations, fleet.machines()) if operations else []
+    return [one for one in found if key_of(VOLUMES, one.source, one.volume) not in fleet.items(VOLUMES)]

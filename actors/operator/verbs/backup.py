@@ -62,6 +62,14 @@ class ReadDumpArguments(Arguments, frozen=True):
     offset: int = 0
 
 
+class OpenedDump(ReadDumpArguments, frozen=True):
+    """An open dump, and the backup that it comes from. A host of 0.11.0 does not name that."""
+
+    snapshot: str = ""
+    time: float = 0.0
+    warnings: tuple[str, ...] = ()
+
+
 class FilesArguments(DumpArguments, frozen=True):
     """``path``: a file or folder, from the top of the volume."""
 
@@ -87,7 +95,7 @@ class OpenedFiles(Struct, frozen=True):
 
 OPEN_FILES = Verb("volume.open-files", FilesArguments).answering(OpenedFiles)
 OPEN_FILES_HERE = Verb("host.volume-open-files", OpenFilesArguments)
-OPEN_DUMP = Verb("volume.open-dump", DumpArguments).answering(ReadDumpArguments)
+OPEN_DUMP = Verb("volume.open-dump", DumpArguments).answering(OpenedDump)
 READ_DUMP = Verb("volume.read-dump", ReadDumpArguments).answering(bytes)
 OPEN_DUMP_HERE = Verb("host.volume-open-dump", OpenDumpArguments)
 READ_DUMP_HERE = Verb("host.volume-read-dump", ReadDumpArguments)

@@ -173,6 +173,10 @@ class CopyProgress(Struct):
     seconds_left: float | None
 
 
+#: The state of a row for the data that a restore on another machine has left behind. It is not the volume.
+LEFT = "left"
+
+
 class VolumeRow(Struct):
     """A volume on a machine.
 
@@ -190,6 +194,11 @@ class VolumeRow(Struct):
     size: int | None = None  # bytes, of a replicated one
     used: int | None = None
     copy: CopyProgress | None = None
+
+    @property
+    def is_volume(self) -> bool:
+        """Whether the volume exists there, and is neither still being imported nor only data that was left."""
+        return self.state not in ("importing", LEFT)
 
 
 class RestoreSource(Struct, frozen=True):
@@ -226,6 +235,7 @@ class SnapshotRow(Struct):
     expires: float
     size: int
     is_held: bool = False  # it does not expire while the window of a failed migration is open
+    is_measured: bool = True  # otherwise its machine has not answered, and ``size`` is 0
 
 
 LIST = Verb("volume.list", Arguments).answering(list[VolumeRow])

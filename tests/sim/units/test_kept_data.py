@@ -14,8 +14,8 @@ from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 from runners.sim.volumes import SimVolumes
 
-from ..apps.shop import arguments, service
-from ..files.site import until
+from ..apps.shop import arguments, container, service
+from ..files.site import give_engine, until
 from ..shell import Shell, open_shell
 
 DATA, OTHER = "/var/lib/data", "/var/lib/other"
@@ -65,6 +65,10 @@ def shell(monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
     monkeypatch.setattr("cli.output.volume_progress.POLL_S", 0)
     with open_shell(1, 1) as opened:
         yield opened
+
+
+def places(shell: Shell) -> list[tuple[str, str]]:
+    return [(row["machine"], row["state"]) for row in shell.ask("volume.list", {})]
 
 
 def test_the_id_of_an_applications_backup_stands_for_the_volumes_part(shell: Shell) -> None:
@@ -138,7 +142,7 @@ def test_a_restore_on_another_machine_is_undone_by_going_back(shell: Shell) -> N
     case = Case(shell)
     case.restored("aaaa", "--machine", "a1")
     case.restored(case.labels()[0])
-    assert [row["machine"] for row in shell.ask("volume.list", {})] == ["m1"]
+    assert places(shell) == [("m1", "ready"), ("a1", "left")]
     assert (case.disk[DATA], shell.fleet.data["a1"][DATA]) == (b"today", b"saved rows")
 
 
@@ -159,13 +163,61 @@ def test_kept_data_gives_way_to_services_but_not_to_another_restore(shell: Shell
     assert case.disk[DATA] == b"today"
 
 
-def test_a_move_says_what_it_deletes_and_no_keep_keeps_nothing(shell: Shell) -> None:
+def test_no_keep_keeps_nothing(shell: Shell) -> None:
     case = Case(shell)
     assert "is deleted" in case.restored("bbbb", "--no-keep") and case.disk == {DATA: b"other rows"}
+
+
+def test_kept_data_stays_on_its_machine_until_it_is_deleted_by_name(shell: Shell) -> None:
+    case = Case(shell)
+    case.restored("aaaa")
+    release = f"argosy volume snapshots {DATA} --delete {case.labels()[0]}"
+    for command in (["volume", "move", DATA, "a1"], ["machine", "retire", "m1", "--dry-run"]):
+        result = shell.run(*command)
+        assert result.exit_code == 1 and release in result.output, result.output
+    shell.world.run(15)
+    assert case.kept() == [b"today"]
+    shell.ok(*release.split()[1:])
+    shell.run("volume", "move", DATA, "a1")
+    assert not case.disk and shell.fleet.data["a1"] == {DATA: b"saved rows"}
+
+
+def test_a_drain_does_not_move_a_volume_away_from_its_kept_data(shell: Shell) -> None:
+    for machine in shell.fleet.machines:
+        give_engine(shell, machine)
+    case = Case(
+        shell, cache=container("1", "Affinity=machine=a1\nMovableVolumes=shop.c\n[Container]\nVolume=shop.c:/c\n")
+    )
+    case.volume = "shop.c"
+    shell.fleet.data["a1"]["shop.c"] = b"cached"
     case.restored("aaaa")
     label = case.labels()[0]
-    assert f"loses {label}" in shell.run("volume", "move", DATA, "a1").output
-    assert not case.disk and not case.labels()
+    shell.ask("machine.drain", {"machine": "a1", "no_block": True})
+    shell.world.run(30)
+    assert case.labels() == [label] and b"cached" in shell.fleet.data["a1"].values()
+    shell.ok("volume", "snapshots", "shop.c", "--delete", label)
+    until(shell, lambda: case.disk.get("shop.c") == b"saved rows")
+
+
+def test_the_copy_on_a_machine_that_returns_is_listed_until_it_is_forgotten(shell: Shell, monkeypatch) -> None:
+    case = Case(shell, far=service(more="Affinity=machine=a1\n[Service]\nStateDirectory=other\n"))
+    case.volume = OTHER
+    shell.fleet.data["a1"][OTHER] = b"newer"
+    shell.fleet.machines[1].crash(power=True)
+    shell.world.run(6)
+    case.restore("bbbb", "--machine=m1")
+    assert "unknown" in shell.ok("volume", "snapshots", OTHER)
+    shell.fleet.machines[1].start()
+    shell.world.run(15)
+    assert [row["size"] for row in shell.ask("volume.snapshots", {"volume": OTHER})] == [len(b"newer")]
+    monkeypatch.setattr(snapshots, "KEPT_S", 1.0)
+    monkeypatch.setattr("actors.leader.volumes.volume_operations.KEPT_S", 1.0)
+    shell.world.run(15)
+    forget = f"argosy volume forget {OTHER} a1"
+    assert not case.labels() and ("a1", "left") in places(shell) and forget in shell.run("doctor").output
+    shell.ok(*forget.split()[1:])
+    assert {machine for machine, _ in places(shell)} == {"m1"} and forget not in shell.run("doctor").output
+    assert shell.fleet.data["a1"][OTHER] == b"newer"
 
 
 @pytest.mark.parametrize(

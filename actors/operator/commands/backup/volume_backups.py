@@ -8,7 +8,7 @@ from collections.abc import Callable
 from fleet.apps.records import APPS, AppRecord
 from fleet.backups import volume_backups as backups
 from fleet.backups._known_repositories import about_missing
-from fleet.backups.parts import dump_for, files_for
+from fleet.backups.parts import about_dump, dump_for, files_for
 from fleet.backups.port import Backups
 from fleet.volumes import writers
 from kernel.backups import Snapshot
@@ -30,6 +30,7 @@ from ...verbs.backup import (
     FilesArguments,
     LoanArguments,
     OpenDumpArguments,
+    OpenedDump,
     OpenedFiles,
     OpenFilesArguments,
     ReadDumpArguments,
@@ -97,7 +98,7 @@ async def open_destination(call: Call, machine: str, address: str, allows_new: b
     return destination
 
 
-async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
+async def open_dump(call: Call, args: DumpArguments) -> OpenedDump:
     """Begin to read a dump, on the machine that lists the volume's backups."""
     address = repository_of(call.fleet, args.volume, args.repository)
     machine = _reader(call, args)
@@ -108,7 +109,8 @@ async def open_dump(call: Call, args: DumpArguments) -> ReadDumpArguments:
     except ValueError as error:
         raise Missing(str(error)) from None
     repository = await open_repository(call.actor, address)
-    return ReadDumpArguments(machine, await call.on(machine, backup_verbs.OPEN_DUMP_HERE(repository, dump.id)))
+    session = await call.on(machine, backup_verbs.OPEN_DUMP_HERE(repository, dump.id))
+    return OpenedDump(machine, session, snapshot=dump.id, time=dump.time, warnings=about_dump(snapshots, dump))
 
 
 async def open_files(call: Call, args: FilesArguments) -> OpenedFiles:

@@ -23,7 +23,7 @@ from fleet.records import DONE, UNITS, JobEnd, MachineRecord, Role, name_in
 from fleet.steering.dns import caveat
 from fleet.steering.records import DNS_SETTINGS, DnsSettings
 from fleet.storage.cluster import CLUSTER
-from fleet.troubles import advice, maintenance, rehearsals, unsafe_backups
+from fleet.troubles import advice, maintenance, old_copies, rehearsals, unsafe_backups
 from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.open_keys import of_listeners
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
@@ -36,6 +36,7 @@ from ....storage.access import cluster_of
 from ... import _accepted_advice
 from ..._state.app_records import contents, rehearsals_of
 from ..._state.ingress import config_of
+from ..._state.volumes import left_copies
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of
@@ -314,6 +315,9 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.made(Check.UNITS, await unserved_sites(call))
     findings.made(Check.UNITS, await shared_names.problems(call))
     findings.made(Check.UNITS, await shared_data.problems(call))
+    findings.add(
+        [old_copies.left_by_restore(one) for one in left_copies(call.fleet) if call.fleet.is_alive(one.source)]
+    )
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call, findings.application))
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))

@@ -42,7 +42,7 @@ async def plan(call: Call, args: RetireArguments) -> Plan:
     await workloads.add_to_plan(
         call, planned, destination, preferred={}, room=disks, checks_memory=not args.ignore_memory
     )
-    planned.warnings += _data_from_before_restores(fleet, planned)
+    planned.blockers += _data_from_before_restores(fleet, planned)
     if not planned.blockers:
         planned.warnings += await _costs.of_change(call, CostsArguments(without=machine))
     return planned
@@ -73,13 +73,13 @@ def _work_in_progress(fleet: FleetMirror, machine: str) -> list[Blocker]:
     return [Blocker(reason, "Wait until that has ended", (argosy("cluster", "operations"),)) for reason in reasons]
 
 
-def _data_from_before_restores(fleet: FleetMirror, planned: Plan) -> list[str]:
-    """Warn of the data with which a restore could be undone, because a move does not take it along."""
-    operations = inventory.volume_operations(fleet.items)
+def _data_from_before_restores(fleet: FleetMirror, planned: Plan) -> list[Blocker]:
+    """Return a blocker for the data with which a restore can be undone, because no move takes it along."""
     return [
-        f"{volume} loses {former.snapshot.label}, its data from before a restore"
-        for move in planned.moves
-        for volume in move.volumes
-        for former in kept.of_volume(operations, volume)
-        if former.is_staged and former.machine == planned.machine
+        Blocker(
+            f"{planned.name} keeps {former.snapshot.label}, the data of {former.operation.volume} before a restore",
+            "Wait until it expires, or give it up",
+            (former.release_command,),
+        )
+        for former in kept.on_machine(inventory.volume_operations(fleet.items), planned.machine)
     ]

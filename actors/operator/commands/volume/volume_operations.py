@@ -244,6 +244,10 @@ def _planned(call: Call, view: FleetView, draft: VolumeOperation) -> VolumeOpera
             f"files of the last {operations.title(other)} of {other.volume} are still being deleted; try again"
         )
 
+    deletes_source = operations.title(draft) in ("move", "replicate")
+    if deletes_source and (loss := kept.obstacle(others, plan.copied, draft.source)):
+        raise Failed(loss)
+
     is_single_restore = operations.title(draft) == "restore" and not draft.application
     to_restart = _dependents(view, draft.volume, plan.units) if is_single_restore else []
     left_out = to_restart[dependents.DEPENDENTS_MAX :]
@@ -417,7 +421,7 @@ async def _row(call: Call, operation: VolumeOperation) -> OperationRow:
         canceled=operation.canceled,
         cleaning=_is_cleaning(fleet, operation),
         starting=tuple(await in_short(call, starting[:_EXPLAINED_MAX])),
-        warnings=second_copies(fleet, operation) + _ended_copies(fleet, operation) + await _cut_starts(call, operation),
+        warnings=second_copies(fleet, operation) + await _cut_starts(call, operation),
         failing=tuple(await in_short(call, failing[:_EXPLAINED_MAX])),
         is_waiting=operations.is_waiting(operation),
         kept_as=snapshots.label_of(conversions.kept_as(operation)),
@@ -442,20 +446,6 @@ async def _cut_starts(call: Call, operation: VolumeOperation) -> tuple[str, ...]
     if operations.copies_path(operation):
         units = units_of_application(call.fleet, operation.application)
     return tuple(await start_warnings(call, "this", units))
-
-
-def _ended_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:
-    """Warn of the data from before a restore that will be deleted when a local volume leaves its machine."""
-    if operation.phase.is_over or operations.title(operation) not in ("move", "replicate"):
-        return ()
-    stored = inventory.volume_operations(fleet.items)
-    return tuple(
-        f"{volume} loses {kept_data.snapshot.label}, its data from before a restore; "
-        f"'argosy volume cancel {volume}' keeps it"
-        for volume in operation.copied
-        for kept_data in kept.of_volume(stored, volume)
-        if kept_data.is_staged and kept_data.machine == operation.source
-    )
 
 
 def second_copies(fleet: FleetMirror, operation: VolumeOperation) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, Clients, Replicate
 from fleet.unitfile._volumes import mounted_volumes
 from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
-from fleet.volumes import host_paths, old_copies, writers
+from fleet.volumes import host_paths, kept, old_copies, writers
 from fleet.volumes.kept import Kept
 from kernel.errors import BadRequest, Failed, Missing
 
@@ -33,6 +33,7 @@ from ..._state.path_volumes import existing_volumes
 from ..._state.volumes import all_copies, find_copy
 from ...call import Call
 from ...fleet_view import view_of
+from ...verbs.retirement import MEASURE_HERE
 from ...verbs.volume import (
     OperationRow,
     Repaired,
@@ -50,6 +51,8 @@ from .volumes import commit_change
 
 #: Seconds for which a resize waits for its outcome.  A later failure is reported as a trouble.
 _GROW_S = 8.0
+#: Seconds for which a listing waits for the size of kept data.
+_MEASURE_S = 8.0
 
 
 async def replicate(call: Call, args: ReplicateArguments) -> OperationRow:
@@ -110,7 +113,11 @@ async def localize(call: Call, args: VolumeArguments) -> OperationRow:
             f"this would delete the snapshot of {args.volume} from before the failed migration of {name}; first "
             f"restore the data as 'argosy app status {name}' says, and run '{maintenance.off_command(name)}'"
         )
-    draft = await draft_replicated(call, args.volume, _record(ledger, args.volume), args.machine)
+    record = _record(ledger, args.volume)
+    for snapshot in ledger.snapshots_of(record):
+        if snapshot.cause == snapshots.RESTORE:
+            raise Failed(kept.refusal(args.volume, snapshot))
+    draft = await draft_replicated(call, args.volume, record, args.machine)
     return await begin_operation(call, replace(draft, conversion="localize"))
 
 
@@ -200,16 +207,27 @@ async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]
         _record(ledger, args.volume)  # This raises an error if the volume is unknown.
     held = held_snapshots(call.fleet, args.volume)
     newest = {snapshot.label: snapshot for snapshot in entries}
+    left = {one.snapshot: await _measure(call, one) for one in kept_of(call.fleet, args.volume) if not one.is_staged}
     return [
         SnapshotRow(
             snapshot.label if newest[snapshot.label] is snapshot else snapshot.name,
             snapshot.time,
             snapshot.expires,
-            snapshot.size,
+            left.get(snapshot) or snapshot.size,
             snapshot.name in held,
+            left.get(snapshot, 0) is not None,
         )
         for snapshot in entries
     ]
+
+
+async def _measure(call: Call, left: Kept) -> int | None:
+    """Return the size of the data on a machine that its volume has left, or None if that machine does not tell."""
+    if not call.fleet.is_alive(left.machine):
+        return None
+    volume = left.operation.volume
+    [sizes] = await call.on_all([(left.machine, MEASURE_HERE([volume]))], _MEASURE_S)
+    return None if isinstance(sizes, Exception) else sizes.get(volume)
 
 
 async def delete_snapshot(call: Call, args: SnapshotsArguments) -> None:
@@ -219,19 +237,20 @@ async def delete_snapshot(call: Call, args: SnapshotsArguments) -> None:
     chosen = choose_snapshot(call.fleet, ledger, args.volume, args.snapshot)
     record = ledger.active(args.volume)
     if record is None:
-        await _delete_kept(call, next(kept for kept in kept_of(call.fleet, args.volume) if kept.snapshot == chosen))
+        await _delete_kept(call, next(one for one in kept_of(call.fleet, args.volume) if one.snapshot == chosen))
         return
     workers = Workers(call.actor, call.host.router, call.host.machine)
     remaining = await workers.snapshots(require_mounter(call.fleet), record.stored, delete=[chosen.name])
     await commit_change(call, args.volume, *storage_ledger.put_snapshots(record, remaining))
 
 
-async def _delete_kept(call: Call, kept: Kept) -> None:
+async def _delete_kept(call: Call, former: Kept) -> None:
     """Record that kept data is given up. The leader then has its machine delete it."""
-    operation = kept.operation
-    if not kept.is_staged:
+    operation = former.operation
+    if not former.is_staged:
         where = f"still in the place of {operation.volume} on {operation.source_name}"
-        raise Failed(f"{kept.snapshot.label} is {where}, where Argosy deletes nothing; remove it on that machine")
+        advice = f"run '{former.release_command}', and remove it on that machine"
+        raise Failed(f"{former.snapshot.label} is {where}, where Argosy deletes nothing; {advice}")
     transaction = await call.read(lambda store: kept_data.giving_up(store, operation.id))
     if transaction is None:
         raise Failed(f"volume {operation.volume} is being changed right now; try again")

@@ -34,12 +34,12 @@ from kernel.errors import BadRequest, Failed, Missing
 from ....leader.scheduling import inventory
 from ....pace import Pace
 from ..._changes.admission import admit
-from ..._state.volumes import all_copies, find_copy, is_replicated, running_on, units_using, with_volumes
+from ..._state.volumes import all_copies, find_copy, is_replicated, left_copies, running_on, units_using, with_volumes
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import volume as volume_verbs
-from ...verbs.volume import CopyProgress, Forgotten, VolumeArguments, VolumeRow
+from ...verbs.volume import LEFT, CopyProgress, Forgotten, VolumeArguments, VolumeRow
 
 #: Seconds for one step of a copy on one machine.
 STEP_S = 120.0
@@ -106,6 +106,9 @@ def _add_rows(fleet: FleetMirror, rows: list[VolumeRow]) -> Iterator[None]:
             summary = volume_operations.summary(operation)
             rows.append(VolumeRow(volume, operation.target_name, state, moving_to="", units=[], operation=summary))
     _add_progress(rows, list(last_by_volume.values()))
+    for restore in left_copies(fleet):
+        details = f"its data from before the restore on {restore.target_name}; no unit uses it"
+        rows.append(VolumeRow(restore.volume, restore.source_name, LEFT, moving_to="", units=[], operation=details))
 
 
 def _has_yet_to_deliver(operation: VolumeOperation) -> bool:
@@ -214,6 +217,9 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     """
     fleet = call.fleet
     volume = args.volume
+    for restore in left_copies(fleet) if args.machine else ():
+        if restore.volume == volume and args.machine in (restore.source, restore.source_name):
+            return await _forget_left_copy(call, restore)
     if is_replicated(fleet, volume):
         raise BadRequest(
             f"{volume} is replicated, so it is not tied to a machine; to delete it with its data, add --delete"
@@ -242,6 +248,16 @@ async def forget(call: Call, args: VolumeArguments) -> Forgotten:
     writes.append(commands.delete(key_of(VOLUMES, machine, volume)))
     await commit_change(call, volume, guards, writes)
     return Forgotten(volume, copy.machine, list(copy.units))
+
+
+async def _forget_left_copy(call: Call, restore: VolumeOperation) -> Forgotten:
+    """Stop listing the data that a restore has left on its source."""
+    key = key_of(VOLUME_OPERATIONS, restore.id)
+    guard = commands.modified_at(key, call.fleet.items(VOLUME_OPERATIONS)[key].mod)
+    write = commands.put(key, replace(restore, is_source_forgotten=True).dump())
+    await commit_change(call, restore.volume, [guard], [write])
+    await call.actor.events_taken()
+    return Forgotten(restore.volume, restore.source_name, [])
 
 
 def _awaited_restore(fleet: FleetMirror, volume: str) -> VolumeOperation | None:
