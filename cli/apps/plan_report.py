@@ -10,6 +10,7 @@ from msgspec import to_builtins
 
 from actors.operator.verbs.app import AppPlan, ServiceChange
 from fleet.apps.notes import digest_of, merged, parse_note, true_notes
+from fleet.apps.precautions import NO_WAY_BACK
 from fleet.apps.project import Note
 from fleet.apps.wording import summary_lines
 from fleet.wording import counted
@@ -61,6 +62,14 @@ class PlanReport:
         self._print_notes()
         if self.detail is Detail.FULL:
             self._print_units()
+
+    def print_precautions(self) -> None:
+        """Say that the data cannot be rolled back, while the release can still be canceled, instead of at its end."""
+        if self.detail is Detail.JSON:
+            return
+        for note in [note for note in self._notes if NO_WAY_BACK in note.line]:
+            click.echo(show.cell(note.line))
+            self._notes.remove(note)
 
     def print_warnings(self) -> None:
         """Print all warnings.  Those about data come last, where a reader looks first."""

@@ -253,6 +253,8 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     report.print_changes()
     if options.rehearse and plan.changes:
         rehearsals.rehearse(session, release, report, options.tests, options.backup, options.no_block)
+    else:
+        report.print_precautions()
     follow_release(session, report, options.no_block)
     if options.maintenance and plan.changes and not options.no_block:
         # This waits for the ingresses, so that a script's next request does not get the maintenance page.

@@ -14,6 +14,8 @@ from ..unitfile.spec import UnitSpec
 from ..wording import first_of
 from . import way_back
 
+#: What the warning about local volumes begins with.
+NO_WAY_BACK = "the data cannot be rolled back"
 #: The most volumes that one line names, and that a suggested command leaves out.
 _NAMED_MAX = 5
 _LEFT_MAX = 10
@@ -63,7 +65,7 @@ class Precautions:
             )
         if self.local and not is_backed_up and not is_quiet:
             found.append(
-                f"warning: the data cannot be rolled back if the release damages {_listed(self.local)}: a local "
+                f"warning: {NO_WAY_BACK} if the release damages {_listed(self.local)}: a local "
                 "volume has no snapshots; --backup makes a backup first"
             )
         return found
