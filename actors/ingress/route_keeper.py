@@ -14,6 +14,7 @@ from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.apps import maintenance
 from fleet.apps.records import APPS, AppRecord, owner_of
+from fleet.backups.tasks import RESTORES, RestoreRecord
 from fleet.ingress.claims import MARK, Claim, claims_of, record_of
 from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
@@ -38,10 +39,6 @@ def stored_claims(unit: str, item: Item | None) -> list[Claim]:
     return [claim for content in contents for claim in claims_of(unit, content)]
 
 
-def _is_deploying(app: Item | None) -> bool:
-    return app is not None and AppRecord.load(app.value).deployment is not None
-
-
 def _page_of(app: Item | None) -> MaintenancePage | None:
     return maintenance.page_of(AppRecord.load(app.value)) if app is not None and b'"window"' in app.value else None
 
@@ -64,7 +61,7 @@ class RouteKeeper(LeaderActor):
     - ``_unclaimed`` has only applications of ``_deploying``. Their routes are examined again when the release ends.
     """
 
-    PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG, ROUTES, APPS)
+    PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG, ROUTES, APPS, RESTORES)
     WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (UNITS,)
 
     def __init__(self, ports: Ports, raft_ref: Ref) -> None:
@@ -78,7 +75,7 @@ class RouteKeeper(LeaderActor):
         self._by_route: dict[str, set[Claim]] = {}
         self._created: dict[str, int] = {}  # the revision that created each unit with a claim
         self._idle: dict[str, str] = {}  # those of them that are not started, each with its application
-        self._deploying: set[str] = set()  # applications
+        self._deploying: set[str] = set()  # the applications that a release or a restore is going to start
         #: by each of them: routes without a unit, which stay because the release or its rollback may create one
         self._unclaimed: dict[str, set[str]] = {}
         self._unread: Iterator[tuple[bytes, Item]] | None = None  # units that were not searched for claims yet
@@ -97,7 +94,10 @@ class RouteKeeper(LeaderActor):
             self._note_routes_of(name_in(APPS, key))
         if key == CONFIG:
             self.on_mirror_ready()
-        elif key.startswith(APPS) and _is_deploying(item) != ((app := name_in(APPS, key)) in self._deploying):
+        elif key.startswith((APPS, RESTORES)):
+            app = name_in(APPS if key.startswith(APPS) else RESTORES, key)
+            if self._is_deploying(app) == (app in self._deploying):
+                return
             if app in self._deploying:
                 self._deploying.remove(app)
             else:
@@ -109,6 +109,13 @@ class RouteKeeper(LeaderActor):
         elif key.startswith(UNITS) and any(one is not None and MARK.encode() in one.value for one in (item, before)):
             self._units[name_in(UNITS, key)] = None
             self.wake()
+
+    def _is_deploying(self, name: str) -> bool:
+        app = self.items(APPS).get(key_of(APPS, name))
+        restore = self.items(RESTORES).get(key_of(RESTORES, name))
+        if restore is not None and RestoreRecord.load(restore.value).is_interrupting:
+            return True
+        return app is not None and AppRecord.load(app.value).deployment is not None
 
     def _note_routes_of(self, app: str) -> None:
         self._routes |= self._unclaimed.get(app, set())
@@ -147,7 +154,7 @@ class RouteKeeper(LeaderActor):
     def _note_all(self) -> None:
         self._is_stale, self._unread = False, scan_items(self.items(UNITS))
         self._units = dict.fromkeys(self._by_unit)
-        self._deploying = {name_in(APPS, key) for key, item in self.items(APPS).items() if _is_deploying(item)}
+        self._deploying = set(filter(self._is_deploying, (name_in(APPS, key) for key in self.items(APPS))))
         self._routes |= {*self._by_route, *(name_in(ROUTES, key) for key in self.items(ROUTES))}
 
     def _search(self, unread: Iterator[tuple[bytes, Item]]) -> None:

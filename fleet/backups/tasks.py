@@ -67,6 +67,18 @@ class RestoreRecord(Record, frozen=True, omit_defaults=True):
     release: int = 0
     #: The operations that a restore with ``--in-place`` has last let empty their volumes.
     emptying: tuple[str, ...] = ()
+    #: Whether the live release starts on the restored data. ``data_only`` is what 0.11.0 should make of that.
+    keep_release: bool = False
+
+    @property
+    def starts_release(self) -> bool:
+        """Whether it ends with a release."""
+        return self.keep_release or not self.data_only
+
+    @property
+    def is_interrupting(self) -> bool:
+        """Whether it has stopped the application, and is going to start it."""
+        return bool(self.stopped) or (self.awaits_volumes and self.starts_release)
 
 
 def backup_unit(application: str, is_extra: bool = False) -> str:

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Any, ClassVar
 
 from fleet.apps.records import APPS
+from fleet.backups.tasks import RESTORES
 from fleet.cluster.geography import GEOGRAPHY
 from fleet.cluster.grace import PAST_STALLS
 from fleet.cluster.stalls import STALLS
@@ -87,6 +88,7 @@ class ViewKeeper(LeaderActor):
         SNAPSHOTS,
         STALLS,
         APPS,
+        RESTORES,
         PAST_STALLS,
         REACH,
         HOLDERS,

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Operation
 from fleet.apps.records import APPS, AppRecord, Deployment, Phase, Progress, Stage
+from fleet.backups.tasks import RESTORES, RestoreRecord
 from fleet.deploy._overlap import in_front
 from fleet.ingress._holds import extension_of, finish_of, hold_of
 from fleet.ingress.floating import peer_host
@@ -152,6 +153,9 @@ def _is_due_back(view: View, spec: UnitSpec) -> bool:
     if record is not None and record.window is not None:
         return False
     if view.units[spec.name.full].desired is Desired.LAUNCHED or _is_being_copied(view, spec):
+        return True
+    restore = view.kept(RESTORES, spec.application) if record is not None else None
+    if restore is not None and RestoreRecord.load(restore.value).is_interrupting:
         return True
     return record is not None and record.deployment is not None
 
@@ -362,12 +366,12 @@ def _runs_on(view: View, unit: str, machine: str) -> bool:
 
 
 def _is_being_copied(view: View, spec: UnitSpec, grace_s: float = 0.0) -> bool:
-    """Return whether a volume of a unit is on its way to another machine, or into or out of the storage.
+    """Return whether a volume of a unit is being moved, converted, or restored by itself.
 
     An operation still counts for ``grace_s`` seconds after its end.
     """
     operations = (operation for volume in spec.volumes for operation in view.placements.volumes.operations(volume))
-    copies = (one for one in operations if one.kind == "move" or one.conversion)
+    copies = (one for one in operations if one.kind == "move" or (one.kind == "restore" and not one.is_held))
     return any(not one.phase.is_over or abs(view.now - one.since) < grace_s for one in copies)
 
 

@@ -64,7 +64,7 @@ class _Restore:
             return [commands.modified_at(key_of(VOLUME_OPERATIONS, unfinished[-1].id), revision)], []
         record = AppRecord.load(self.app.value)
         request = RestoreRecord.load(self.request.value) if self.request is not None else None
-        mark = partial_restores.mark_after(record, restores, request is None or request.data_only)
+        mark = partial_restores.mark_after(record, restores, request is None or not request.starts_release)
         guards = [
             commands.modified_at(key_of(APPS, name), self.app.mod),
             commands.modified_at(key_of(RESTORES, name), self.request.mod if self.request is not None else 0),

@@ -51,6 +51,7 @@ class RestoreArguments(RepositoryArguments, frozen=True):
     no_keep: bool = False
     old_routes: bool = False
     in_place: bool = False
+    keep_release: bool = False
 
 
 class KeepImagesArguments(RepositoryArguments, frozen=True):

@@ -11,7 +11,7 @@
 4. *Stage* each volume: copy its backup to its machine, beside the present data. The operation is *held* there.
 5. Check again, list the running units in the request, and stop them.
 6. *Switch*: empty that list, and let the operations put the staged data in place. This is the point of no return.
-7. Begin the backup's release, and wait until it is live. ``--data-only`` skips this, and starts nothing.
+7. Begin the backup's release, or with ``--keep-release`` the live one, and wait for it. ``--data-only`` skips this.
 8. Delete the request. After an error this is done too, once held operations are canceled and listed units started.
 
 With ``--in-place``, step 4 only reads each backup. Step 5 ends by saving the present data, so no volume is emptied
@@ -206,7 +206,7 @@ class _Restore:
 
         Later steps call this again, because the cluster removes what no release has used within ``GRACE_S``.
         """
-        if time.monotonic() - self._supplied_at < GRACE_S / 4:
+        if self._request.keep_release or time.monotonic() - self._supplied_at < GRACE_S / 4:
             return
         self._opened.push_images(self._session)
         self._supplied_at = time.monotonic()
@@ -321,8 +321,8 @@ class _Restore:
 
     def _begin_release(self) -> int:
         """Begin the backup's release and return its number, or return 0 with ``--data-only`` (step 7)."""
-        if self._request.data_only:
-            logger.info("the data of %s is restored; 'argosy app deploy' starts it", self._name)
+        if not self._request.starts_release:
+            logger.info("%s stays stopped; 'argosy app deploy' starts it", self._name)
             return 0
         self._supply()
         number = answer(self._session, verbs.RELEASE(self._name, self._inventory.contents, self._inventory.commit), int)
@@ -356,4 +356,4 @@ def _await_release(session: PatientSession, name: str, number: int) -> None:
     for service in answer(session, app_verbs.STATUS(name), app_verbs.AppProgress).services:
         if service.warning:
             logger.warning("warning: %s: %s", service.unit, service.warning)
-    logger.info("%s is restored, and release %d is live", name, number)
+    logger.info("release %d is live", number)

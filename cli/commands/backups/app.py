@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator
 from typing import NoReturn
@@ -23,12 +24,13 @@ from fleet.backups.jobs import PAUSE_S, PAUSE_S_MAX
 from fleet.backups.parts import oldest_data
 from fleet.backups.policy import KEEP, PolicyChange
 from fleet.backups.tasks import backup_timer
-from fleet.storage.snapshots import KEPT_S
+from fleet.volumes import kept
 from kernel.errors import Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ...apps import rehearsals
+from ...apps._interruptions import stated
 from ...following import Advice, Follower, Pulse
 from ...output import show
 from ...output.show import Answer, ColumnsOf, Table
@@ -63,6 +65,10 @@ ANSWER_S = 10.0
 POLL_S = 0.5
 #: The lines of a service's log that one poll reads.
 _LOG_LINES = 1000
+#: What systemd logs about a unit. The programs' own lines begin in lower case, and not with a unit and a colon.
+_SYSTEMD_LINE = re.compile(
+    r"(Starting|Started|Finished|Stopping|Stopped|Failed to start) |(backup|restore)\.\S+\.service: "
+)
 _APART = "its replicated volumes are not of one moment"
 
 
@@ -103,6 +109,7 @@ ENDS_ALONE = "--every never only ends the schedule; leave out the repository and
 #: The parameters of a policy that may delete backups.
 _RETENTION = "keep daily weekly monthly take_over"
 _app_argument = click.argument("name", metavar="APP", shell_complete=complete.applications)
+_verbose_option = click.option("--verbose", "-v", is_flag=True, help="Also print systemd's lines about the service.")
 _repository_argument = click.argument("repository", default="", required=False)
 
 
@@ -137,6 +144,7 @@ def _flag(row: _BackupRow) -> str:
     help="Restore the latest backup into a sealed clone and check it: now, weekly, any value of OnCalendar=, or never.",
 )
 @tests_option
+@_verbose_option
 @no_block_option
 @answers
 @pass_session
@@ -152,6 +160,7 @@ def app_backup(
     verify: str | None = None,
     tests: rehearsals.Tests = (),
     new_repository: bool = False,
+    verbose: bool = False,
 ) -> Answer:
     """Back up an application: its volumes, release, files, secrets and pushed images.
 
@@ -185,7 +194,7 @@ def app_backup(
     if verify not in (None, NOW):
         warn(str(rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block).parts[0]))
     message = f"{name} is being backed up" if no_block else f"{name} is backed up"
-    made = task_outcome(session, task, no_block, message)
+    made = task_outcome(session, task, no_block, message, verbose=verbose)
     if verify == NOW and not made.status:
         return rehearsals.run_or_schedule(session, Purpose.DRILL, drill, no_block)
     return made
@@ -270,6 +279,9 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
     help="Restore only the data and leave the application stopped, so that you can deploy it yourself.",
 )
 @click.option(
+    "--keep-release", is_flag=True, help="Restore only the data, and start the release that is live now on it."
+)
+@click.option(
     "--trust",
     is_flag=True,
     help="Also restore what needs access outside the application, such as bind mounts of host paths.",
@@ -278,10 +290,11 @@ def app_backups(session: ClientSession, name: str, repository: str) -> Answer:
 @in_place_option
 @old_routes_option
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before replacing data or giving up replication.")
+@_verbose_option
 @no_block_option
 @answers
 @pass_session
-def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options: str | bool) -> Answer:
+def app_restore(session: ClientSession, /, yes: bool, no_block: bool, verbose: bool, **options: str | bool) -> Answer:
     """Restore an application from a backup, in this cluster or a new one.
 
     The application keeps running until the whole backup has been downloaded. Then its data is replaced, and the
@@ -310,7 +323,7 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
             warn(about_emptying(volumes, args.no_keep))
         elif plan.keeps:
             warn(f"this replaces all that was written since then to {volumes}")
-            warn(f"the present data is kept for {KEPT_S / 86400:g} days; the restore says how to bring it back")
+            warn(f"{kept.PROMISE}; the restore says how to bring it back")
         else:
             warn(f"this deletes all that was written since then to {volumes}; no copy is kept of local volumes")
         warn("for only a file, use 'argosy volume fetch'; for only a table, 'argosy app clone --from-backup'")
@@ -321,7 +334,8 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, **options:
     can_undo = plan.keeps and plan.replaces and not args.data_only
     undo = f"argosy app rollback {args.name} --data" if can_undo else ""
     message = f"{args.name} is being restored" if no_block else f"{args.name} is restored"
-    return task_outcome(session, task, no_block, message, undo)
+    with stated(session, args.name, no_block):
+        return task_outcome(session, task, no_block, message, undo, verbose)
 
 
 def back_up_now(session: ClientSession, name: str, release: int = 0) -> str:
@@ -358,12 +372,14 @@ def warn_of_password(repository: str) -> None:
         warn(f"{without_password(repository)} contains a password, which those who may read unit files will see")
 
 
-def task_outcome(session: ClientSession, task: Task, no_block: bool, text: str, undo: str = "") -> Answer:
+def task_outcome(
+    session: ClientSession, task: Task, no_block: bool, text: str, undo: str = "", verbose: bool = False
+) -> Answer:
     """Follow the service of a backup or restore unless ``no_block`` is set; ``text`` announces its success."""
     log = f"'argosy unit logs {task.unit}'"
     if no_block:
         return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows the progress")
-    task = replace(_TaskFollower(session, task, undo).follow(), since=task.since, warnings=task.warnings)
+    task = replace(_TaskFollower(session, task, undo, verbose).follow(), since=task.since, warnings=task.warnings)
     if task.state == "failed":
         return Answer(msgspec.to_builtins(task), error=f"{task.unit} has failed ({task.reason})", status=FAILED)
     return Answer(msgspec.to_builtins(task), text)
@@ -372,11 +388,12 @@ def task_outcome(session: ClientSession, task: Task, no_block: bool, text: str, 
 class _TaskFollower(Follower[Task]):
     """Prints a service's log until it has ended, or has not been seen running for the session's timeout."""
 
-    def __init__(self, session: ClientSession, task: Task, undo: str = "") -> None:
+    def __init__(self, session: ClientSession, task: Task, undo: str = "", verbose: bool = False) -> None:
         super().__init__(session)
         self.pause_s = POLL_S
         self._task = task
         self._undo = undo
+        self._verbose = verbose
         self._waits_for = ""
         self._shown: set[tuple[float, str]] = set()
 
@@ -389,7 +406,7 @@ class _TaskFollower(Follower[Task]):
             return Pulse.STALLED
         if self._task.replaces and task.since:  # The run before it has written to the same log meanwhile.
             self._task = replace(self._task, since=task.since, replaces=False)
-        _print_news(self.session, self._task, self._shown)
+        _print_news(self.session, self._task, self._shown, self._verbose)
         return Pulse.FINISHED if task.is_over else Pulse.ACTIVE
 
     def give_up(self) -> NoReturn:
@@ -400,12 +417,12 @@ class _TaskFollower(Follower[Task]):
         return Advice(unit, f"argosy unit logs {unit}", f"argosy unit stop {unit}", self._undo)
 
 
-def _print_news(session: ClientSession, task: Task, shown: set[tuple[float, str]]) -> None:
+def _print_news(session: ClientSession, task: Task, shown: set[tuple[float, str]], verbose: bool) -> None:
     try:
         logs = session.try_fetch(unit_verbs.LOGS.query([task.unit], lines=_LOG_LINES, since=task.since), ANSWER_S)
     except RemoteError:  # it is between two machines
         return
     for line in (line for stream in logs.streams for line in stream.lines):
-        if (line.time, line.text) not in shown:
+        if (line.time, line.text) not in shown and (verbose or not _SYSTEMD_LINE.match(line.text)):
             shown.add((line.time, line.text))
             click.echo(show.cell(line.text), err=True)

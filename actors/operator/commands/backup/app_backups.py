@@ -25,6 +25,7 @@ from fleet.backups import _denser, catalog, tasks
 from fleet.backups import timers as backup_timers
 from fleet.backups import volume_backups as backups
 from fleet.backups.catalog import MANIFEST, AppBackup
+from fleet.backups.parts import about_newer_files
 from fleet.backups.policy import Policy, Takeover
 from fleet.backups.saved_settings import SavedSettings
 from fleet.backups.tasks import RESTORES, BackupTask, RestoreRecord
@@ -167,6 +168,8 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     fleet = call.fleet
     name = args.name
     address = await repository_of(call, args)
+    if args.keep_release:
+        _require_live_release(fleet, args)
     try:
         backups.check_snapshot(args.snapshot)
     except ValueError:
@@ -186,6 +189,8 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     keeps = not args.no_keep and not args.in_place
 
     warnings = [*catalog.about_origin(snapshots, name, backup), *_about_lost_machines(fleet, backup)]
+    if args.snapshot == "latest":
+        warnings += [*about_newer_files(snapshots, backup), *_about_running_backup(fleet, name)]
     replicated = backup.volumes.keys() & settings.replicated
     made_local = set() if app_settings.has_storage(fleet) else replicated - replaces.keys()
     if made_local:
@@ -200,6 +205,22 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     elif settings.is_in_maintenance and await _is_newest_state(call, name):
         window = Window(call.caller, round(call.wall(), 3))
     return RestorePlan(backup, replaces, warnings, keeps, loses_replication=bool(made_local), window=window)
+
+
+def _require_live_release(fleet: FleetMirror, args: RestoreArguments) -> None:
+    """Raise an error unless ``--keep-release`` has a release to start."""
+    if args.data_only:
+        raise BadRequest("--data-only leaves the application stopped, and --keep-release starts it; choose one")
+    app = fleet.find(AppRecord, APPS, args.name)
+    if app is None or not app.current:
+        raise Failed(f"{args.name} has no live release to keep; leave out --keep-release, or use --data-only")
+
+
+def _about_running_backup(fleet: FleetMirror, name: str) -> list[str]:
+    """Warn that a backup may be about to bring newer data. Only a person knows whether that is still good."""
+    if task_of(fleet, tasks.backup_unit(name)).state != "running":
+        return []
+    return [f"a backup is running, and may have newer data; 'argosy app backups {name}' lists it once it has ended"]
 
 
 def _window_for_marked(
@@ -268,7 +289,8 @@ async def restore(call: Call, args: RestoreArguments) -> Task:
         machine=machine,
         overwrite=args.overwrite,
         partial=args.partial,
-        data_only=args.data_only,
+        data_only=args.data_only or args.keep_release,
+        keep_release=args.keep_release,
         trust=args.trust,
         no_keep=args.no_keep,
         old_routes=args.old_routes,

@@ -8,6 +8,7 @@ store: the *request* (a :class:`RestoreRecord`), the operations on the volumes, 
 from __future__ import annotations
 
 import hmac
+import shlex
 
 from msgspec.structs import replace
 
@@ -47,7 +48,8 @@ from ....replica.messages import OVERLOADED, ReplicaError
 from ....secret_keys import Encrypt
 from ..._changes.edits import change_units, want
 from ..._changes.image_pins import find_pushed
-from ..._state.app_records import catch_up, unchanged, unit_states
+from ..._state.app_records import catch_up, find_app, unchanged, unit_states
+from ..._state.app_records import contents as contents_of
 from ..._state.app_services import specs_of, stored_specs, stored_units
 from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.volumes import known_volumes
@@ -206,7 +208,7 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     saved = args.inventory
     request, _ = await _request(call, name)
     present_specs = await stored_specs(call, name) if key_of(APPS, name) in fleet.items(APPS) else []
-    contents = Contents() if request.data_only else await app_contents.read_restored(call, name, saved.contents)
+    contents = await _contents_to_start(call, name, request, saved.contents)
     saved_specs = await specs_of(call, contents)
     all_specs = [*saved_specs, *present_specs]
 
@@ -236,12 +238,15 @@ async def check(call: Call, args: CheckArguments) -> Checked:
     if is_rebuild:  # A volume that was local may not fit into the storage, so it stays local.
         to_replicate = {volume: choice for volume, choice in to_replicate.items() if volume in saved.sync}
     warnings += _about_lost_replication(fleet, saved, to_replicate, known)
-    if request.data_only:
+    if not request.starts_release:
         return Checked(homes=homes, fetch_on={}, warnings=warnings, storage=to_replicate)
 
     _assume_homes(fleet, known, restored_homes | _homes_of_paths(fleet, saved_specs, request))
     protected = await app_exposure.for_restore(call, name, contents, request.old_routes)
     machines, ingress_warnings = await app_releases.check_restored(call, name, protected.contents, known)
+    if request.keep_release:  # Its images are in use, and it does not need the backup's.
+        machines = {}
+        warnings += _about_changed_jobs(contents, saved.contents)
     return Checked(
         homes=homes,
         fetch_on={unit: machine for unit, machine in machines.items() if unit in saved.contents.parts},
@@ -250,6 +255,25 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         notes=protected.notes,
         is_rebuild=is_rebuild,
     )
+
+
+async def _contents_to_start(call: Call, name: str, request: RestoreRecord, saved: Contents) -> Contents:
+    """Return the release that a restore ends with: the backup's, the live one, or none."""
+    if not request.starts_release:
+        return Contents()
+    if request.keep_release:
+        saved = contents_of(call.fleet, name, find_app(call.fleet, name).current)
+    return await app_contents.read_restored(call, name, saved)
+
+
+def _about_changed_jobs(live: Contents, saved: Contents) -> list[str]:
+    """Name the jobs that may have migrated the data since the backup. They do not run, as one may be a seed."""
+    return [
+        f"{job} has changed since the backup, and does not run; if it migrates the data, run "
+        f"'{shlex.join(['argosy', 'unit', 'restart', *part.units])}' afterwards"
+        for job, part in live.parts.items()
+        if part.is_job and part.units and (job not in saved.parts or saved.parts[job].hash != part.hash)
+    ]
 
 
 def _volumes_in(saved: Inventory) -> set[str]:
@@ -418,12 +442,12 @@ def _let_proceed(fleet: FleetMirror, operation_ids: list[str]) -> list[tuple[com
 
 
 async def release(call: Call, args: ReleaseArguments) -> int:
-    """Begin the backup's release, unless it has begun already, and return its number (step 7)."""
+    """Begin the restore's release, unless it has begun already, and return its number (step 7)."""
     request, _ = await _request(call, args.name)
     number = _own_release(call.fleet, args.name, request)
     if number:
         return number
-    contents = await app_contents.read_restored(call, args.name, args.contents)
+    contents = await _contents_to_start(call, args.name, request, args.contents)
     await _record_homes_of_paths(call, contents, request)
     protected = await app_exposure.for_restore(call, args.name, contents, request.old_routes)
     plan = await app_releases.begin_restored(call, args.name, protected.contents, request, args.commit)
@@ -458,7 +482,7 @@ def _marking(
     if record is None or not request.has_switched or record.releases[-1].number != request.after_release:
         return [], []
     restores = _restores_of(fleet, name)
-    mark = partial_restores.mark_after(record, restores, request.data_only or not may_resume)
+    mark = partial_restores.mark_after(record, restores, not (request.starts_release and may_resume))
     unfinished = partial_restores.being_switched(restores)[-1:]
     guards = [unchanged(fleet, VOLUME_OPERATIONS, operation.id) for operation in unfinished]
     if mark == record.half_restored:

@@ -222,9 +222,13 @@ async def check_restored(call: Call, name: str, saved: Contents, volumes: Volume
 async def begin_restored(
     call: Call, name: str, saved: Contents, request: RestoreRecord, commit: Commit | None = None
 ) -> AppPlan:
-    """Begin a release with the unit files that were saved in a backup, as a step of ``app restore``."""
+    """Begin a release with the unit files that were saved in a backup, or the live ones, for ``app restore``."""
     await require_stored(call, saved.texts())
-    return await _begin(call, name, await files_of(call, saved), saved, request=request, provenance=Provenance(commit))
+    record = find_app(call.fleet, name) if request.keep_release else None
+    reading = record.reading_of(record.current) if record is not None else None
+    provenance = record.provenance_of(record.current) if record is not None else Provenance(commit)
+    files = await files_of(call, saved)
+    return await _begin(call, name, files, saved, request=request, reading=reading, provenance=provenance)
 
 
 async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneRecord) -> AppPlan:
