@@ -20,6 +20,7 @@ from transport.errors import RemoteError
 from transport.ssh_tunnel import Tunnel
 from transport.tls import Identity
 
+from ._window import refuse_old_host
 from .failover import can_serve, only_reads
 from .output.terminal import terminal_of
 
@@ -161,6 +162,9 @@ class ClientSession:
     #: whether a command is repeated until its timeout while hosts answer that no quorum has confirmed their read
     waits_for_quorum: bool = False
     _window: int = 1
+    #: whether a host that is too old for this client gets no commands
+    checks_version: bool = True
+    _is_local_checked: bool = False
 
     def __post_init__(self) -> None:
         if _is_context_name(self.context) and os.path.isfile(stored := _stored_context(self.context)):
@@ -171,6 +175,8 @@ class ClientSession:
         if self._client is None:
             self.endpoints, context = self._where()
             self._client = _client_for(self.endpoints, context)
+            if self.checks_version and isinstance(self._client, Client):
+                self._client.check_version = refuse_old_host
             self._stale = context if context is not None and context.identity is not None else None
         return self._client
 
@@ -377,6 +383,9 @@ class ClientSession:
     def _ask_any(self, command: Command, seconds: float) -> Any:
         """Leave an endpoint that fails; a command that only reads is sent once more."""
         client = self.client()
+        if self.checks_version and not isinstance(client, Client) and not self._is_local_checked:
+            refuse_old_host(client, seconds)  # The Unix socket has no hello.
+            self._is_local_checked = True
         if self._window > 1 and isinstance(client, Client):
             return client.post(command, seconds, self._window)
         deadline = time.monotonic() + seconds

@@ -30,4 +30,5 @@ class ProblemCode(StrEnum):
     STORE_FULL = "store full"
     SYSTEM_DAMAGED = "system damaged"
     TUNNEL_BROKEN = "tunnel broken"
+    VERSION_REFUSED = "version refused"
     WATCH_REFUSED = "watch refused"

@@ -58,16 +58,8 @@ class Since:
 
 
 OPERATES_VOLUMES = Feature("0.3.0", Scope.VOTERS_AND_CONCERNED, "moving, restoring or importing a volume")
-RETIRES_MACHINES = Feature("0.8.0", Scope.ALL, "'machine retire'")
-KNOWS_SITES = Feature("0.8.0", Scope.ALL, "spreading votes, data and traffic by site")
-STARTS_FIRST = Feature("0.9.0", Scope.ALL, "starting a service's new container before the old one stops")
-HAS_PREVIEWS = Feature("0.9.0", Scope.ALL, "a preview, or a grant for previews")
 ASKS_IMAGES_FOR_PORTS = Feature("0.11.0", Scope.VOTERS, "a preview on the port that its image exposes")
-EMPTIES_VOLUMES = Feature("0.11.0", Scope.ALL, "a restore with --in-place")
 REPEATS_JOBS = Feature("0.11.0", Scope.VOTERS, "running an unchanged job for a service that starts empty")
-KEEPS_STANDBY = Feature("0.11.0", Scope.VOTERS, "a second server without a vote")
-ADDS_SUBNETS = Feature("0.11.0", Scope.ALL, "running more than 126 Compose containers on a machine")
-LISTS_NEWER_SETTINGS = Feature("0.11.0", Scope.VOTERS, "naming the units that a downgrade would stop")
 # The table of features: one constant for each, such as ``NAME = Feature("0.12.0", Scope.ALL, "what it does")``.
 # Empty it at each release, because the hosts that lack them can no longer be in the cluster.
 

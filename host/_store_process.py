@@ -41,6 +41,7 @@ from transport.router import Router
 
 from ._late_control import LateControl
 from ._store_ports import StorePorts
+from ._window import enforce_window
 from .addresses import ask, await_founding, publish_addresses
 from .api import ClientApi, expiry_metrics, make_exporter, serve_metrics
 from .config import HostConfig
@@ -164,6 +165,7 @@ class StoreProcess:
         self._sources.append(self._watchdog.metrics)
         self.net.on_link(actors.router.link_changed)
         actors.router.client_of = self.net.client_of
+        enforce_window(self.net, self.membership.secure, partial(actors.system.problems.report, "versions"))
         if self._keeper is not None:
             self._sources.append(self._keeper.metrics)
             self._run(self._keeper.run())

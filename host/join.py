@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from actors.operator.verbs import identity as identity_verbs
-from fleet import version
+from fleet import window
+from fleet.version import UNNAMED, VERSION
 from kernel import presence
 from kernel.errors import BadRequest
 from transport import tls
@@ -112,11 +113,8 @@ def _authority_at(address: str, token: _Token) -> bytes:
     client = Client([address], Credentials(), guest=True)
     answer = client.ask(identity_verbs.AUTHORITY(), AUTHORITY_S)
     client.close()
-    if "version" not in answer:
-        raise UnreachableError(
-            f"{address} runs Argosy {version.UNNAMED}, which cannot admit a machine with {version.VERSION}: "
-            "upgrade all voters first"
-        )
+    if refusal := window.refusal_to_install(VERSION, {address: answer.get("version", UNNAMED)}):
+        raise UnreachableError(refusal)
     try:  # encoded again, as the digest covers it: parsers of PEM differ in what they ignore
         authority = b"".join(ca.split(answer["certificate"]))
     except tls.IdentityError as error:

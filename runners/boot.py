@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -17,6 +18,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+from fleet.version import VERSION, sort_key
+from fleet.window import python_of
 from kernel.atomic_file import write_atomically
 from kernel.boot_record import TRIES, BootRecord
 
@@ -30,6 +33,8 @@ IMAGE = "image"
 #: Its mount options, and the timeout of mounting in seconds.
 MOUNT_OPTIONS = "ro,nodev,nosuid"
 MOUNT_S = 60.0
+#: The file that states the version of a slot that holds only Argosy.
+VERSION_FILE = "fleet/version.py"
 
 
 def _copies(folder: Path) -> list[Path]:
@@ -108,6 +113,23 @@ def mount(folder: Path, slot: str, record: BootRecord) -> None:
     run("mount", "-o", MOUNT_OPTIONS, source, str(target))
 
 
+def version_in(source: str) -> str:
+    """Return the version that the text of ``fleet/version.py`` states, or an empty string."""
+    found = re.search(r'^VERSION = "(\d+\.\d+\.\d+)"', source, re.MULTILINE)
+    return found[1] if found else ""
+
+
+def why_outdated(root: Path) -> str:
+    """Return why the Argosy in a slot is too old for this Python and its libraries, or an empty string."""
+    try:
+        version = version_in((root / VERSION_FILE).read_text(errors="replace"))
+    except OSError:
+        return ""
+    if not version or python_of(version) == python_of(VERSION) or sort_key(version) > sort_key(VERSION):
+        return ""
+    return f"its Argosy {version} is made for Python {python_of(version)}, and the package has {python_of(VERSION)}"
+
+
 def run(*command: str) -> None:
     """Run a program; raises ``OSError`` with its message if it fails."""
     try:
@@ -141,7 +163,10 @@ class Launcher:
                 if slot:
                     mount(self.folder, slot, record)
             except OSError as error:
-                self._unreadable(slot, error)
+                self._give_up(slot, f"its file system cannot be mounted: {error}")
+                continue
+            if slot and (why := why_outdated(root_of(self.folder, slot, record))):
+                self._give_up(slot, why)
                 continue
             status = self._run_host(slot, record)
             if self._stopping or status == REBOOT:
@@ -166,12 +191,12 @@ class Launcher:
             record = load(self.folder)
             return record.active if record.image(record.active).is_whole else "", record
 
-    def _unreadable(self, slot: str, error: OSError) -> None:
-        """Mark a slot that cannot be mounted, so that it is not started again until it is rewritten."""
-        _log(f"slot {slot} cannot be mounted: {error}")
+    def _give_up(self, slot: str, why: str) -> None:
+        """Mark a slot that cannot be started, so that it is not tried again until it is rewritten."""
+        _log(f"slot {slot} is not started: {why}")
         now = load(self.folder)
         if now.trial == slot:
-            now.give_up(f"its file system cannot be mounted: {error}", "damaged")
+            now.give_up(why, "damaged")
         now.slots[slot].state = "unreadable"
         if not self._save(now):
             time.sleep(1.0)
@@ -203,7 +228,7 @@ class Launcher:
             environment["PYTHONPYCACHEPREFIX"] = str(self.folder / "pycache" / slot)  # an image stays as it was signed
             environment["ARGOSY_RELEASE"] = record.image(slot).version
         began = time.monotonic()
-        program = "cli.main" if slot else "argosy"  # an image before 0.4.0 has only the former
+        program = "cli.main" if slot else "argosy"
         self._child = subprocess.Popen([sys.executable, "-P", "-m", program, *self.arguments], env=environment, cwd="/")
         while True:
             try:

@@ -124,6 +124,8 @@ class Client:
         #: The posted requests from the oldest unanswered one on, each with whether it has been answered.
         self._posted: dict[int, bool] = {}
         self.server: Hello | None = None
+        #: Is called before the first request to a host whose hello does not tell its version, and may raise.
+        self.check_version: Callable[[Client, float], None] | None = None
         #: The endpoint that was connected last.
         self.endpoint = ""
         #: seconds to add to a short timeout, for the distance of the endpoint that was connected last
@@ -166,6 +168,7 @@ class Client:
         if self._socket is None or (may_have_ended and _has_ended(self._socket)):
             self.close()
             self._connect(deadline)
+            self._check_host(deadline)
         assert self._socket is not None
         number = next(self._numbers)
         request = encode([1, path, pack(message), number, int(timeout * 1000)])
@@ -176,6 +179,15 @@ class Client:
             self._socket.settimeout(max(0.05, deadline - time.monotonic()))
             self._socket.sendall(frame(request))
         return number
+
+    def _check_host(self, deadline: float) -> None:
+        if self.check_version is None or self.server is None or self.server.tells_version:
+            return
+        try:
+            self.check_version(self, max(0.05, deadline - time.monotonic()))
+        except BaseException:
+            self.close()
+            raise
 
     def _await_posted(self, left: int, timeout: float) -> None:
         """Wait until all posted requests are answered, except for the ``left`` newest ones."""

@@ -5,15 +5,16 @@ Sans-IO.  No other frame is accepted before it is complete.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
 from .codec import FrameError, decode, encode
 
-#: Protocol versions this build understands.
+#: The oldest protocol that this build understands, and its own.  From 0.12.0 on, that is the number of the release,
+#: so that a hello refuses a larger gap.  All earlier releases say 1, and are asked (``older_peers.py``).
 PROTOCOL_MIN = 1
-PROTOCOL_MAX = 1
+PROTOCOL_MAX = 12
 #: Seconds a peer has to complete the handshake.
 HANDSHAKE_S_MAX = 5.0
 #: Largest handshake frame, in bytes.
@@ -51,11 +52,17 @@ class Hello:
     incarnation: str
     role: str
     lane: int
+    protocol: int = field(default=PROTOCOL_MAX, compare=False)
+
+    @property
+    def tells_version(self) -> bool:
+        """Whether the protocol is the number of the peer's release."""
+        return self.protocol > 1
 
     def encode(self) -> bytes:
         """The frame's payload."""
         return encode(
-            ["argosy", PROTOCOL_MIN, PROTOCOL_MAX, self.cluster, self.machine, self.incarnation, self.role, self.lane]
+            ["argosy", PROTOCOL_MIN, self.protocol, self.cluster, self.machine, self.incarnation, self.role, self.lane]
         )
 
 
@@ -99,7 +106,8 @@ class Handshake:
             raise HandshakeError("the hello has fields of a wrong type")
         if low > PROTOCOL_MAX or high < PROTOCOL_MIN:
             raise HandshakeError(
-                f"the peer speaks protocol {low} to {high}, this host {PROTOCOL_MIN} to {PROTOCOL_MAX}"
+                f"the peer speaks protocol {low} to {high}, this host {PROTOCOL_MIN} to {PROTOCOL_MAX}; only "
+                f"consecutive versions work together, so install the peer's Argosy 0.{high} in the place of this one"
             )
         if role not in (MACHINE, AGENT, CLIENT, GUEST):
             raise HandshakeError(f"no peer has the role {role!r}")
@@ -112,4 +120,4 @@ class Handshake:
             name, allowed = self._identity
             if role != allowed or (role in (MACHINE, AGENT) and name != machine):
                 raise HandshakeError(f"the certificate is for {allowed} {name}, the peer says {role} {machine}")
-        return Hello(cluster, machine, incarnation, role, lane)
+        return Hello(cluster, machine, incarnation, role, lane, high)

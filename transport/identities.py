@@ -101,6 +101,11 @@ class HostNet(TcpNet):
         self.set_peers(self._listed)
         return True
 
+    def address_of(self, machine: str) -> str:
+        """Return the address at which this host dials a machine, or an empty string."""
+        peer = self._peers.get((machine, CONTROL))
+        return peer.address if peer is not None else ""
+
     def linked(self) -> dict[str, str]:
         """By machine, the addresses at which this host's control links are up."""
         return {
@@ -132,7 +137,7 @@ class HostNet(TcpNet):
         """When a clone leaves, answer the original again, on the link that it has kept open."""
         earlier = self._displaced.pop(link, None)
         super().lost(link, error)
-        if link.peer is None and link.handshake is not None:
+        if link.peer is None and link.held_back is None and link.handshake is not None:
             self.on_stranger(link.client.name)
         if earlier is not None and not earlier.closed:
             self._callers.setdefault((earlier.name, earlier.lane), earlier)

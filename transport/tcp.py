@@ -32,6 +32,7 @@ from .frames import FrameReader, frame
 from .guard_reports import GuardReports
 from .handshake import AGENT, CLIENT, GUEST, HANDSHAKE_S_MAX, HELLO_BYTES_MAX, MACHINE, Handshake, HandshakeError, Hello
 from .knocks import Knocker
+from .older_peers import OlderPeers
 from .peer_tls import PeerTls
 from .round_trips import Meter, round_trips_s
 from .router import ClientIdentity, agent_sender
@@ -116,6 +117,7 @@ class _Link:
         self.reader = FrameReader(first_bytes_max=HELLO_BYTES_MAX)
         self.handshake: Handshake | None = None
         self.peer: Hello | None = None
+        self.held_back: Hello | None = None  # the hello of an older host, until that is admitted
         self.name = ""
         self.sender = ""  # of its frames, once it is a control link of a machine
         self.client = ClientIdentity()
@@ -165,7 +167,9 @@ class _Link:
         self.stream.resume_reading()
 
     def _hello_overdue(self) -> None:
-        if self.peer is None:
+        if self.held_back is not None:
+            self.close()
+        elif self.peer is None:
             self.net.refuse(self, f"no hello within {HANDSHAKE_S_MAX:g} s")
 
     def take(self, data: bytes) -> None:
@@ -223,6 +227,9 @@ class _Link:
             raise FrameError(f"guest_frames_max: a guest sends at most {GUEST_FRAMES_MAX} frames")
 
     def _greet(self, payload: bytes) -> None:
+        if self.held_back is not None and self.net.older_peers is not None:
+            self.net.older_peers.overhear(self, self.held_back, payload)
+            return
         if self.handshake is None:
             raise HandshakeError("a hello before the certificate was accepted")
         hello = self.handshake.receive(payload)
@@ -233,10 +240,28 @@ class _Link:
                 f"machine {self.outgoing_to} was expected there, "
                 f"{'' if hello.role == MACHINE else hello.role + ' '}{hello.machine} answered"
             )
+        if self.net.holds_back(self, hello):
+            self.held_back = hello
+        else:
+            self._complete(hello)
+
+    def _complete(self, hello: Hello) -> None:
         self.peer = hello
         if self.deadline is not None:
             self.deadline.cancel()
         self.net.greeted(self)
+
+    def admit(self, frames: list[bytes]) -> None:
+        """Complete the handshake of a link that was held back, and deliver the frames that have waited."""
+        hello, self.held_back = self.held_back, None
+        if hello is None or self.closed:
+            return
+        try:
+            self._complete(hello)
+            for payload in frames:
+                self.net.received(self, payload)
+        except FrameError as error:
+            self.net.refuse(self, str(error))
 
     def send(self, payload: bytes) -> bool:
         """Queue a frame for the write at the end of this turn."""
@@ -428,6 +453,7 @@ class TcpNet:
         #: sees each frame of a control link as it is read, on whichever thread: ``tap(sender, frame)``
         self.tap: Callable[[str, bytes], None] | None = None
         self.held_bytes = 0
+        self.older_peers: OlderPeers | None = None
         self._attendant = Attendant(self.lock)
         self._knocker = Knocker(loop)
         self._meter = Meter(loop)
@@ -660,6 +686,14 @@ class TcpNet:
         """The first message on a link."""
         return Hello(self.cluster, self.machine, self.incarnation, self.role, lane)
 
+    def holds_back(self, link: _Link, hello: Hello) -> bool:
+        """Whether the peer must first tell its version.  A command in the name of a host has no incarnation."""
+        is_host = hello.role in (MACHINE, AGENT) and bool(hello.incarnation)
+        if not is_host or self.older_peers is None or not self.older_peers.holds(link, hello):
+            return False
+        self._strangers.pop(link, None)
+        return True
+
     def greeted(self, link: _Link) -> None:
         """A handshake is complete."""
         self.counters.connects += 1
@@ -750,6 +784,8 @@ class TcpNet:
         """A connection ended."""
         if link.deadline is not None:
             link.deadline.cancel()
+        if link.held_back is not None and self.older_peers is not None:
+            self.older_peers.lost(link, link.held_back)
         if link.stream is not None:
             self._attendant.remove(link.stream)
         self._inbound.discard(link)
@@ -810,6 +846,8 @@ class TcpNet:
             peer.close()
         for link in list(self._inbound):
             link.close()
+        if self.older_peers is not None:
+            self.older_peers.close()
         self._peers.clear()
         self.tls_thread.close()
         self._attendant.close()

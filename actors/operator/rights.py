@@ -191,13 +191,10 @@ def check_file(file: UnitFile, known: StoredUnits) -> None:
     stored = known[source].record.content
     if marked(content) == stored:
         return
-    preferred, *others = readings.candidates(unit, content)
-    for text in (preferred, *others):
-        _check_text(unit, stored, text)
-        if text == preferred or dialect_of(stored) is Dialect.LEGACY:  # 0.2.0 reads even a marked text in its dialect
-            _check_specs(unit, stored, text)
-        if text == stored or not unit.endswith(".service"):
-            continue
+    text = readings.to_store(unit, content)
+    _check_text(unit, stored, text)
+    _check_specs(unit, stored, text)
+    if text != stored and unit.endswith(".service"):
         # only an administrator can have written a stored file that runs as root
         is_approved = unmarked(text) == stored and root_problem(parser.load(unit, stored)[0])
         if not is_approved:

@@ -196,7 +196,6 @@ _ROWS = (
     _define(unit.UNLOAD, OPERATE, units.unload),
     _define(unit.RESTART, OPERATE, units.restart),
     _define(unit.RESTART_ROLLING, OPERATE, restarts.restart_rolling),
-    _define(unit.OVERLAPS, ADMINISTER, restarts.list_overlaps),
     _define(unit.NEWER_SETTINGS, ADMINISTER, restarts.list_newer_settings),
     _define(unit.RELOAD, OPERATE, units.reload),
     _define(unit.DESTROY, OPERATE, units.destroy),
@@ -430,7 +429,6 @@ _ROWS = (
     # the private network
     _define(network_verbs.ENABLE, ADMINISTER, network.enable),
     _define(network_verbs.STATUS, LOOK, network.status),
-    _define(network_verbs.FURTHER_UNITS, READ, network.further_units),
     _define(network_verbs.CHECK, READ, network_check.check),
     _define(network_verbs.SURVEY_HERE, ADMINISTER, network.survey_here, is_logged=False),
     _define(network_verbs.PREPARE_CHECK_HERE, ADMINISTER, network_check.prepare_here, is_logged=False),

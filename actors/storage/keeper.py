@@ -297,7 +297,7 @@ class StorageKeeper(LeaderActor):
         """A stored file is kept: a new one would restart the daemons of all machines at once."""
         for unit, daemon in STORAGE_UNITS.items() if cluster.members else ():
             item = self._item(UNITS, unit)
-            record = unit_record(item.value) if item else new_record(readings.to_store(unit, unit_file(daemon))[0])
+            record = unit_record(item.value) if item else new_record(readings.to_store(unit, unit_file(daemon)))
             if record.desired is not Desired.LAUNCHED:
                 yield _overwrite(key_of(UNITS, unit), item, replace(record, desired=Desired.LAUNCHED).dump())
 

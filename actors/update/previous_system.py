@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from brain.store import prefix_end
-from fleet.records import ORDERS, UNITS, Orders, UnitRecord, name_in
+from fleet.records import UNITS, UnitRecord, name_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.updates import rollbacks
 from fleet.updates._newer_settings import LISTED_MAX, newer_settings_of, service_of
-from fleet.version import KNOWS_SITES, NAMED_MAX, RETIRES_MACHINES, VERSION, is_older
+from fleet.version import NAMED_MAX, VERSION, is_older
 from kernel.ports import Slots
 
 from ..local.store import StoreAccess
@@ -46,16 +46,9 @@ async def unreadable_records(actor: StoreClient, argosy: str, limit: int = NAMED
     """Return what a version of Argosy would misread in the store, with up to ``limit`` examples. Agents cannot ask."""
     if not argosy or not is_older(argosy, VERSION):
         return []
-    found = []
-    if settings := await newer_settings(actor, argosy):
-        found.append(rollbacks.about_unreadable(settings, limit))
-    storage = await _storage(actor)
-    if is_older(argosy, KNOWS_SITES) and storage is not None and storage.is_spread:
-        found.append(f"cannot keep the storage spread over {storage.spread}; run 'argosy storage spread machines'")
-    retiring = [machine async for machine, value in _records(actor, ORDERS) if Orders.load(value).is_retiring]
-    if is_older(argosy, RETIRES_MACHINES) and retiring:
-        found.append("cannot continue 'machine retire'; let it finish, or cancel it")
-    return [f"its previous system has Argosy {argosy}, which {reason}" for reason in found]
+    settings = await newer_settings(actor, argosy)
+    reason = rollbacks.about_unreadable(settings, limit)
+    return [f"its previous system has Argosy {argosy}, which {reason}"] if settings else []
 
 
 async def newer_settings(actor: StoreClient, argosy: str) -> list[str]:

@@ -26,6 +26,7 @@ from ..session import FAILED, USAGE, ClientSession, die
 from ..usage.help import Group
 from . import complete
 from ._erased_paths import warn_of_erased_paths
+from ._release_versions import refuse_other_argosy
 from .options import answers, lists, pass_session
 
 #: The number of chunks that are uploaded with one request.
@@ -278,6 +279,7 @@ def rollout(
         die(f"--waves or --soak: {error}", USAGE)
     if upgrade_ceph and failures not in (None, 1):
         die(ceph_change.HALTS_AT_ONCE, USAGE)
+    refuse_other_argosy(session, channel, version)
     warn_of_erased_paths(session, channel, version, yes=yes, refuses=refuse_data_loss)
     command = release_verbs.ROLLOUT(channel=channel, version=version, plan=plan, upgrade_ceph=upgrade_ceph)
     answer = session.call(command, max(session.timeout, _EXAMINE_S))
@@ -292,7 +294,7 @@ def rollout(
 @click.argument("machines", nargs=-1, shell_complete=complete.machines)
 @click.option("--all", "is_all", is_flag=True, help="Choose the machines that run the channel's last rollout.")
 @channel_option
-@click.option("--force", is_flag=True, help="Accept an older Docker, hidden files, and the harms of a downgrade.")
+@click.option("--force", is_flag=True, help="Accept an older Docker, and hidden files.")
 @click.option("--cancel", is_flag=True, help="Withdraw the order from machines that have not rebooted yet.")
 @answers
 @pass_session

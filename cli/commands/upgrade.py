@@ -15,7 +15,8 @@ import click
 from click.core import ParameterSource
 
 from actors.operator.verbs import machine as machine_verbs
-from fleet.version import UNNAMED, is_older
+from fleet.version import UNNAMED
+from fleet.window import may_share
 from kernel.host_port import split_host_port
 
 from ..output import show
@@ -151,11 +152,13 @@ def _choose(session: ClientSession, user: str, skips_lost: bool) -> _Choice:
 
 
 def _left_behind(skipped: dict[str, str], members: list[Member]) -> Iterator[str]:
-    """Yield a risk for each skipped machine that has also missed the upgrade before this one."""
-    replaced = {member.installed.version for member in members if is_older(member.installed.version, member.version)}
+    """Yield a risk for each skipped machine that the upgraded hosts will refuse."""
     for name, version in skipped.items():
-        if any(is_older(version, current) for current in replaced):
-            yield f"{name} still has {version}, and only consecutive versions work together: upgrade or remove it first"
+        if refusing := next((one.version for one in members if not may_share(one.version, version)), ""):
+            yield (
+                f"{name} still has {version}, so hosts of {refusing} will refuse it until you run "
+                "'argosy machine add HOST --package FILE' for it"
+            )
 
 
 def _inspect(upgrade: Upgrade, remotes: list[Remote], packages: Callable[[str], Path], parallel: int) -> list[Member]:

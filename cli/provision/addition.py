@@ -15,7 +15,7 @@ import click
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import machine as machine_verbs
-from fleet import programs
+from fleet import programs, window
 from fleet.cluster._standby import servers
 from fleet.cluster.firewall_commands import FirewallKind, open_ports
 from fleet.cluster.user_data import Invitation, transport_address
@@ -32,8 +32,8 @@ from .join_tokens import invite_remote
 from .local_cluster import is_made_default
 from .package import ARCHITECTURES, GLIBC_MINOR, describe, package_for
 from .ssh_install import AddError, Remote, RemoteFacts
-from .trial import Trial
-from .upgrade import reinstall
+from .trial import Trial, release_of
+from .upgrade import reinstall, running_in
 
 #: Seconds during which the token of a machine that is added is valid.
 TOKEN_S = 600
@@ -116,8 +116,9 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
                 _start_founder(session, founder, wanted, context)
             elif not session.context and not session.endpoint and not context.exists():
                 _require_own_host(session)
-            versions = {row.name: row.argosy or row.version for row in session.fetch(machine_verbs.LIST.query())}
-            _refuse([*joining_problems(targets, wanted, versions)])
+            rows = session.fetch(machine_verbs.LIST.query())
+            versions = {row.name: row.argosy or row.version for row in rows}
+            _refuse([*joining_problems(targets, wanted, versions), *version_gaps(targets, wanted, running_in(rows))])
             if not wanted.settings.wireguard:  # That tunnel does not exist yet.
                 _check_paths(session, targets)
         upgraded = [target for target in targets if wanted.package and target.is_member and target.has_argosy]
@@ -238,6 +239,15 @@ def joining_problems(targets: list[Target], wanted: Wanted, versions: dict[str, 
             f"the cluster runs {running}, and this command would install {VERSION}; "
             "run 'argosy cluster upgrade' first, or name the cluster's package with --package FILE"
         )
+
+
+def version_gaps(targets: list[Target], wanted: Wanted, running: dict[str, str]) -> Iterator[str]:
+    """Why the new machines would not work with hosts that have these versions by name."""
+    packaged = describe(wanted.package).version if wanted.package else ""
+    for target in targets:
+        version = release_of(packaged or (target.facts.version if target.has_argosy else VERSION))
+        if not target.is_member and (why := window.refusal_to_install(version, running)):
+            yield f"{target.remote.destination}: {why}; --package FILE installs the cluster's version instead"
 
 
 def _check_paths(session: ClientSession, targets: list[Target]) -> None:

@@ -72,6 +72,7 @@ half-*|unpacked) ;;
 *) test -x /opt/argosy/bin/argosy && say installed ;;
 esac
 case $(dpkg-query -Wf '${db:Status-Status}' docker.io 2>/dev/null) in half-*|unpacked) say half-docker ;; esac
+say "version=$(dpkg-query -Wf '${Version}' argosy 2>/dev/null)"
 say "architecture=$(dpkg --print-architecture 2>/dev/null)"
 say "glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null | cut -d. -f2)"
 say "free=$(df -Pk /opt / 2>/dev/null | awk 'NR == 2 { print $4 }')"
@@ -110,6 +111,7 @@ class RemoteFacts:
     unknown: tuple[str, ...] = ()  # those of the last three fields whose probe has failed
     accepted: frozenset[str] = frozenset()  # the ports that rules of iptables open, such as 22/tcp
     interfaces: tuple[tuple[str, str], ...] = ()  # each global address, after the name of its interface
+    version: str = ""  # of Argosy's package, as dpkg writes it
 
     @property
     def firewall(self) -> FirewallKind | None:
@@ -171,6 +173,7 @@ class Remote:
             unknown=(*unknown, *(() if "ports" in values else ("ports",))),
             accepted=frozenset(values.get("accepted", "").split()),
             interfaces=tuple(_INTERFACE.findall(values.get("interfaces", ""))),
+            version=values.get("version", ""),
         )
 
     def versions(self) -> dict[str, str]:

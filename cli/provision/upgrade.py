@@ -6,11 +6,10 @@ It uses only commands that hosts of the previous version know.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 from actors.operator.arguments import PAGE_MAX
@@ -25,19 +24,20 @@ from actors.operator.verbs.rows import UnitRow
 from actors.operator.verbs.unit_status import PageRow
 from actors.update.releases import Subscription
 from brain.locks import GUARDED_VOTERS_MIN
+from fleet import window
 from fleet.records import Fitness
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile import names as unit_names
 from fleet.unitfile import parser
-from fleet.updates._newer_settings import listed, service_of
+from fleet.updates._newer_settings import LISTED_MAX, service_in, service_of
 from fleet.updates.fitness import fitness, regression
-from fleet.version import NAMED_MAX, STARTS_FIRST, UNNAMED, is_older, sort_key
-from kernel.errors import Missing
+from fleet.updates.rollbacks import about_unreadable
+from fleet.version import VERSION, is_older, sort_key
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from .._window import VersionRefused
 from ..session import ClientSession
-from ._downgrade import Downgrade, Vanished
 from .package import describe
 from .ssh_install import AddError
 from .trial import FREE_BYTES_MIN, START_S, Installation, Progress, Trial, release_of
@@ -51,8 +51,6 @@ ANSWER_S = 10.0
 REASON = "upgrade of Argosy"
 UNATTENDED = "a machine on trial rolls back by itself, and keeps the reboot lock until the next 'cluster upgrade'"
 _NO_ANSWER = (RemoteError, ClientTimeout, UnreachableError)
-#: The first version whose hosts list the units of one machine.
-_PAGES_SINCE = "0.3.0"
 #: For each place in a wave, so many agents are considered.
 _CANDIDATES = 4
 _STEPS = {
@@ -128,6 +126,7 @@ class Upgrade:
         reasons = {one.trial.destination: _obstacle(one, rows, needs_rollback) for one in members}
         if obstacles := [f"{destination}: {why}" for destination, why in reasons.items() if why]:
             raise AddError("\n".join([*obstacles, "no machine was upgraded"]))
+        _refuse_gap([one for one in members if not one.is_current], running_in(list(rows.values()), members))
         by_id = {member.installed.machine: member for member in members}
         self._unlock({rows[machine].name for machine in by_id})  # after an interrupted upgrade
         leader = self._fetch(cluster_verbs.STATUS.query()).leader
@@ -157,17 +156,22 @@ class Upgrade:
         for old, new in sorted(downgrades, key=lambda change: [sort_key(version) for version in change]):
             yield f"{old} to {new} is a downgrade, which can lose data: see docs/guides/upgrading.md first"
         if downgrades:
-            present, wanted = zip(*downgrades, strict=True)
-            fetch = partial(self._fetch, until=time.monotonic() + CHECK_S)
-            downgrade = Downgrade(fetch, max(present, key=sort_key), min(wanted, key=sort_key))
-            yield from downgrade.harms()
-            if self._accepts_problems:
-                self._excused = downgrade.harmed
-        if restarting := self._overlaps_lost_by(members).on_other_side:
-            yield f"the downgrade restarts these services once, and stops them first: {listed(restarting)}"
+            yield from self._harms(min((new for _, new in downgrades), key=sort_key))
         voters = {row.id for row in rows if row.voter}
         if len(rows) > 1 and len(voters) < GUARDED_VOTERS_MIN and voters & {one.installed.machine for one in members}:
             yield "with fewer than three voters, a restart loses the quorum: units on other machines may stop"
+
+    def _harms(self, wanted: str) -> Iterator[str]:
+        """A failed check is a risk too, because the downgrade may be the repair of a version that does not answer."""
+        try:
+            settings = self._fetch(unit_verbs.NEWER_SETTINGS.query(argosy=wanted))
+        except AddError as error:
+            yield f"the downgrade may stop services, which could not be listed: {error}"
+            return
+        if self._accepts_problems:
+            self._excused = set(map(service_in, settings))
+        if settings:
+            yield f"the downgrade stops services, because {wanted} {about_unreadable(settings, LISTED_MAX)}"
 
     def check_slots(self, members: Sequence[Member], parallel: int) -> None:
         """Refuse to take more agents at a time than their reboot locks allow; ``members`` are those of the plan."""
@@ -200,8 +204,6 @@ class Upgrade:
 
     def _next_wave(self, waiting: Sequence[Member], parallel: int) -> list[Member]:
         """The first agent, and those that may go with it as the units are placed now."""
-        if not self._has_pages:
-            return [waiting[0]]
         wave = Wave({lock.group: lock.available for lock in self._fetch(lock_verbs.STATUS.query())}, self._dispensable)
         chosen = list[Member]()
         notes = list[str]()
@@ -276,7 +278,6 @@ class Upgrade:
         trial.install_programs(lambda text: self._report(f"{name}: {text}"))
         self._report(f"{name}: copying {member.package.name}")
         trial.copy(member.package)
-        self._await_overlaps(member)
         self._lock(name, Subscription.of(row.metadata).group)
         try:
             if why := _persistent(lambda: self._quorum_needs(machine)):
@@ -319,25 +320,6 @@ class Upgrade:
 
     # -- the cluster's view -----------------------------------------------------------------------
 
-    def _overlaps_lost_by(self, members: Sequence[Member]) -> unit_verbs.Overlaps:
-        """Return the overlaps of the cluster if these members are the first to get a version that knows none."""
-        if any(is_older(member.version, STARTS_FIRST) for member in members):
-            rows = self._fetch(machine_verbs.LIST.query())
-            if not any(is_older(row.argosy or UNNAMED, STARTS_FIRST) for row in rows):
-                return self._fetch(unit_verbs.OVERLAPS.query())
-        return unit_verbs.Overlaps([], [])
-
-    def _await_overlaps(self, member: Member) -> None:
-        """Wait until no service runs in two versions, since a downgraded host would stop the one that serves."""
-        reported = list[str]()
-        while on_trial := self._overlaps_lost_by([member]).on_trial:
-            if on_trial != reported:
-                self._report(
-                    f"waiting until these services have replaced their previous versions: {listed(on_trial, NAMED_MAX)}"
-                )
-                reported = on_trial
-            time.sleep(AGAIN_S)
-
     def _quorum_needs(self, machine: str) -> str:
         """The lock counts leases, and that of a restart outlasts its host: ask the leader who answers."""
         status = self._fetch(cluster_verbs.STATUS.query())
@@ -356,20 +338,12 @@ class Upgrade:
         problems = [] if self._accepts_problems else row.problems or []
         return problems, bool(row.engine), units
 
-    @property
-    def _has_pages(self) -> bool:
-        versions = (row.argosy or UNNAMED for row in self._rows.values() if row.role != "agent")
-        return not any(is_older(version, _PAGES_SINCE) for version in versions)
-
     def _units_on(self, name: str) -> list[PageRow]:
         """The rows of the units that are to run on a machine."""
-        if self._has_pages:
-            page = self._fetch(unit_verbs.PAGE.query(machine=name, limit=PAGE_MAX))
-            rows = page.rows
-            for offset in range(PAGE_MAX, page.total, PAGE_MAX):
-                rows += self._fetch(unit_verbs.PAGE.query(machine=name, offset=offset, limit=PAGE_MAX)).rows
-        else:
-            rows = self._fetch(Query(unit_verbs.LIST(), list[PageRow]))
+        page = self._fetch(unit_verbs.PAGE.query(machine=name, limit=PAGE_MAX))
+        rows = page.rows
+        for offset in range(PAGE_MAX, page.total, PAGE_MAX):
+            rows += self._fetch(unit_verbs.PAGE.query(machine=name, offset=offset, limit=PAGE_MAX)).rows
         return [row for row in rows if row.machine == name and row.desired == "launched"]
 
     def _objection(self, machine: str, before: Fitness) -> str:
@@ -397,20 +371,15 @@ class Upgrade:
     def _holders(self) -> list[tuple[str, HolderStatus]]:
         return [(lock.group, one) for lock in self._fetch(lock_verbs.STATUS.query()) for one in lock.holders]
 
-    def _fetch[Answer](self, query: Query[Answer], until: float | None = None) -> Answer:
-        """Repeat a command that fails: the host that answers may be the one that restarts.
-
-        With ``until``, a monotonic time, several commands share one limit for their retries.
-        """
-        if until is None:
-            until = time.monotonic() + CHECK_S
+    def _fetch[Answer](self, query: Query[Answer]) -> Answer:
+        """Repeat a command that fails: the host that answers may be the one that restarts."""
+        until = time.monotonic() + CHECK_S
         while True:
             try:
                 return self._session.try_fetch(query, ANSWER_S)
             except _NO_ANSWER as error:
-                is_missing = isinstance(error, RemoteError) and error.code == Missing.code
-                if time.monotonic() > until and is_missing:
-                    raise Vanished(str(error)) from None
+                if isinstance(error, VersionRefused):
+                    raise AddError(str(error)) from None
                 if time.monotonic() > until:
                     raise AddError(f"the cluster does not answer {query.command.verb}: {error}") from None
             time.sleep(AGAIN_S)
@@ -426,6 +395,8 @@ def reinstall(
     upgrade = Upgrade(session, report)
     members = [upgrade.inspect(trial, lambda _: package) for trial in trials]
     broken = [member for member in members if not member.installed.holds_lease]
+    if broken:
+        _refuse_gap(broken, _still_running(session, broken))
     for member in broken:
         upgrade.repair(member)
     if working := [member for member in members if member.installed.holds_lease and not member.is_current]:
@@ -435,6 +406,37 @@ def reinstall(
         for member in due:
             upgrade.run(member)
     return [member.trial for member in broken]
+
+
+def running_in(rows: Sequence[MachineRow], members: Sequence[Member] = ()) -> dict[str, str]:
+    """Return the versions by name.  A lost machine is left out: if it returns too late, the hosts refuse it."""
+    versions = {row.name: row.argosy or "" for row in rows if row.state != "lost"}
+    names = {row.id: row.name for row in rows}
+    # A machine with slots does not run its package.
+    launched = {row.id for row in rows if row.slot}
+    packaged = (one.installed for one in members if one.installed.version and one.installed.machine not in launched)
+    return versions | {names[one.machine]: one.version for one in packaged}
+
+
+def _still_running(session: ClientSession, broken: Sequence[Member]) -> dict[str, str]:
+    """Return the versions of the other machines.  If all hosts are stopped, any version may follow."""
+    try:
+        rows = session.try_fetch(machine_verbs.LIST.query(), ANSWER_S)
+    except VersionRefused as error:
+        raise AddError(str(error)) from None
+    except _NO_ANSWER:
+        return {}
+    repaired = {member.installed.machine for member in broken}
+    return running_in([row for row in rows if row.id not in repaired])
+
+
+def _refuse_gap(members: Sequence[Member], running: Mapping[str, str]) -> None:
+    for version in sorted({member.version for member in members}):
+        why = window.refusal_to_install(version, running)
+        if not why and running and not window.may_share(VERSION, version):
+            why = f"this client has Argosy {VERSION}, and cannot check hosts of {version}; use their client"
+        if why:
+            raise AddError(f"{why}\nno machine was upgraded")
 
 
 def _runs_well(row: UnitRow) -> bool:

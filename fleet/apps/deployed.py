@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from ..unitfile import first_versions
+from ..unitfile import additions, dialect, syntax
 from . import choices, confinement
 from .choices import Choice
 from .invocation import Invocation
@@ -56,7 +56,8 @@ class Deployed(Struct, frozen=True):
         """For a folder of unit files: whether it was deployed as 0.3.0 did, without the volumes of its images."""
         if self.reading is not None:
             return self.reading.version == FIRST_TRANSLATION
-        return not self.has_checkout and not any(any(first_versions.needs_of_file(*one)) for one in self.texts.items())
+        files = (syntax.read(unit, dialect.unmarked(text)).settings for unit, text in self.texts.items())
+        return not self.has_checkout and not any(map(additions.first_since_0_4, files))
 
 
 def is_confined(application: str, unit: str, texts: Mapping[str, str]) -> bool:

@@ -125,11 +125,3 @@ def refusal(config: NetworkConfig, machine: str, peer: PeerRecord, given: Mappin
             "or widen the range with 'argosy network enable --container-range'"
         )
     return ""
-
-
-def cutting_off(units: Collection[str]) -> str:
-    """Return the end of a sentence that says what a version without further subnets does to these units."""
-    return (
-        f"cuts off the containers in further subnets, {len(units)} in all; leave at most 126 Compose containers on "
-        f"each machine, and afterwards restart these: {', '.join(units)}"
-    )

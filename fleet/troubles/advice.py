@@ -14,6 +14,7 @@ from ..records import MachineRecord, Role
 from ..sizes import format_size
 from ..updates import drift
 from ..version import is_older
+from ..window import may_share
 from .broken_paths import REPAIR_LINK, REPAIR_LINK_OF_VOTERS
 from .equipment import NEW_MACHINE, NO_EQUIPMENT, OPEN_PORTS, Equipment
 from .machines import REGAIN_QUORUM, RESTART_HOST
@@ -145,6 +146,8 @@ def of_versions(machines: Sequence[MachineRecord]) -> list[Problem]:
             f"{some(f'{one.name} has {one.argosy}' for one in behind)}; newer features stay disabled until all "
             "machines are upgraded"
         )
+        if refused := [one.name for one in behind if not may_share(newest, one.argosy)]:
+            reason += f"; hosts with {newest} refuse {some(refused)}, so install that version there directly"
         return [_of_version("versions", summary, reason, bool(behind[0].slot))]
     with_slots = [machine for machine in machines if machine.slot and not machine.system_damaged]
     if differing := drift.find(with_slots):

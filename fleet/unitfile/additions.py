@@ -1,22 +1,34 @@
-"""The keys and value forms that 0.2.0 refuses; later additions are declared with ``since.py``.
+"""Where the legacy dialect ends: the keys and value forms that 0.2.0 refused.
 
-The parser takes them in either dialect.  A file that has one must not be stored while a machine runs that version.
+A file with one of these is never read in that dialect, and is stored with the marker.  So these tables decide what
+stored units mean, and which text an unchanged file gets.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
-from . import first_versions, ignored, native, syntax, values
-from .keys import KEYS
-from .since import Name
+from .. import unit_identity
+from . import files, first_versions, ignored, native, syntax, values
+from .container import devices, mounts
+from .ingress import route_options, routes
 from .syntax import Setting
 
-#: The keys that 0.4.0 has added.  Use ``first_versions.py``, which also knows values and later versions.
-SINCE_0_4: frozenset[str] = frozenset(
-    key for key in KEYS["X-Argosy"] if isinstance(key, Name) and ("0.4.0", None) in key.additions
-)
+#: The keys that 0.3.0 refused too, and for others a test for the values that it refused.
+_LATER_KEYS = """
+    Choice CopySecret DeviceRequest DumpCommand DumpOf HealthStartInterval MovableVolumes OnVolumeLoss OneOff PostStart
+    PreStop PreferSite PrivateKey RestartWith Sealed ServesWithout StartAfter StartRequires VolumeStorage
+""".split()
+_LATER_VALUES: dict[str, Callable[[str], object]] = {
+    "AddDevice": lambda value: any(devices.CDI_NAME.fullmatch(word.strip("\"'")) for word in value.split()),
+    "File": files.mount_of,
+    "HealthOnFailure": lambda value: "heal" in value.lower(),
+    "Keys": unit_identity.has_bare_keys,
+    "MaxUnavailable": lambda value: value.endswith("%"),
+    "Mount": mounts.has_subpath,
+    "Volume": mounts.has_subpath,
+}
 #: The sections that it reads.
 _SECTIONS = ("Unit", "Service", "Timer", "Container", "Install", "X-Fleet", "X-Argosy")
 #: Keys whose values no version reads.
@@ -96,8 +108,15 @@ def first(unit: str, settings: Sequence[Setting]) -> Setting | None:
 
 
 def first_since_0_4(settings: Sequence[Setting]) -> Setting | None:
-    """The first assignment of a valid file that 0.3.0 refuses, if there is one."""
-    return next((setting for _, setting in first_versions.needs(settings)), None)
+    """The first assignment of a valid file that 0.3.0 refused, if there is one."""
+    return next((one for one in settings if any(_is_later(*used) for used in first_versions.names_in(one))), None)
+
+
+def _is_later(table: str, key: str, value: str) -> bool:
+    if table == "Route=":
+        return key in route_options.KEYS or (not key and value.startswith((routes.TCP, routes.TLS, "*")))
+    is_later = key in _LATER_KEYS or (key in _LATER_VALUES and bool(_LATER_VALUES[key](value)))
+    return is_later and table in ("X-Argosy", "Container", "Pod")
 
 
 def _is_new(setting: Setting, is_timer: bool) -> bool:

@@ -1,7 +1,4 @@
-"""Finds the version of Argosy that a unit file needs, from the declarations of ``since.py``.  Pure.
-
-They begin with 0.4.0; ``additions.py`` has what 0.3.0 added, which depends on the dialect.
-"""
+"""Finds the version of Argosy that a unit file needs, from the declarations of ``since.py``.  Pure."""
 
 from __future__ import annotations
 
@@ -9,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 
 from ..records import MachineRecord
-from ..version import STARTS_FIRST, Feature, Scope, is_older, lacking, refusal
+from ..version import Feature, Scope, is_older, lacking, refusal
 from . import instances, keys, native, quoting, syntax, timer
 from .container import companion_keys, podman_args, pods, words
 from .container import keys as container_keys
@@ -29,10 +26,7 @@ def needs(settings: Iterable[Setting]) -> Iterator[tuple[str, Setting]]:
 def needs_of_file(unit: str, text: str) -> Iterator[tuple[str, Setting]]:
     """The same for a file, with the drop-ins of its instances."""
     for whole in (unmarked(text), *instances.own_texts(unmarked(text)).values()):
-        settings = syntax.read(unit, whole).settings
-        yield from needs(settings)
-        if "@" not in unit:  # Earlier versions accept this order only in a template.
-            yield from ((STARTS_FIRST, one) for one in settings if one.key == "Update" and "start-first" in one.value)
+        yield from needs(syntax.read(unit, whole).settings)
 
 
 def require(unit: str, text: str, machines: Iterable[MachineRecord]) -> None:
@@ -54,6 +48,12 @@ def newer_route_options(setting: Setting, argosy: str) -> set[str]:
 
 def _parts(setting: Setting) -> Iterator[tuple[Name, str]]:
     """The declared names that an assignment uses, each with its value."""
+    for table, key, value in names_in(setting):
+        yield from ((name, value) for name in _declared().get((table, key), ()))
+
+
+def names_in(setting: Setting) -> list[tuple[str, str, str]]:
+    """The keys and options that an assignment uses, each after its table and before its value."""
     section = setting.section.partition(" ")[0]  # [Volume data.volume]
     used = [(section, setting.key, setting.value)]
     if (section, setting.key) == ("X-Argosy", "Route"):
@@ -64,8 +64,7 @@ def _parts(setting: Setting) -> Iterator[tuple[Name, str]]:
         given = words.of_section([setting], findings)
         used += (("PodmanArgs=", *word.text.partition("=")[::2]) for word in given)
         used += ((section, word.key, word.text) for word in podman_args.translated(given, findings))
-    for table, key, value in used:
-        yield from ((name, value) for name in _declared().get((table, key), ()))
+    return used
 
 
 def _tables() -> Iterator[Mapping[str, Iterable[str]]]:

@@ -27,7 +27,6 @@ from ._relations import RELATIONS, RESTART_WITH, SERVES_WITHOUT, SERVICE_RELATIO
 from ._update_policy import policy
 from .draft import Draft
 from .quoting import Backslash
-from .since import since
 from .spec import DIRECTORY_ROOTS, UnitSpec
 from .values import LIMITS, integer
 
@@ -528,12 +527,12 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Announce": _parsed("announce", _announce),
         "Service": _service,
         "Application": lambda draft, value: setattr(draft.spec, "application", values.dns_label(value)),
-        **{since("0.4.0", key): _relation(key) for key in (START_AFTER, START_REQUIRES, RESTART_WITH)},
-        since("0.9.0", SERVES_WITHOUT): _relation(SERVES_WITHOUT),
+        **{key: _relation(key) for key in (START_AFTER, START_REQUIRES, RESTART_WITH)},
+        SERVES_WITHOUT: _relation(SERVES_WITHOUT),
         "Route": routes.take,
         "WithdrawDelay": _parsed("withdraw_delay", values.withdraw_delay),
         "Reachable": _choice("reachable", ("healthy", "running")),
-        since("0.8.0", "PreferSite"): _flag("prefers_site"),
+        "PreferSite": _flag("prefers_site"),
         "HealthCheck": _health_check,
         "HealthInterval": _health_setting("interval", syntax.duration),
         "HealthTimeout": _health_setting("timeout", syntax.duration),
@@ -550,26 +549,22 @@ KEYS: dict[str, dict[str, Handler]] = {
         "Priority": _number("priority", 0, 100),
         "Reschedule": _number("reschedule", 0, 1000),
         "Replicas": _number("replicas", 0, 10_000),
-        since("0.8.0", "MaxUnavailable", when=lambda value: value.endswith("%")): _max_unavailable,
+        "MaxUnavailable": _max_unavailable,
         "Update": _parsed("update", policy),
-        since("0.4.0", "OneOff"): _choice("one_off", ("attached", "detached")),
+        "OneOff": _choice("one_off", ("attached", "detached")),
         "RemoveAfter": _duration("remove_after"),
         "Secret": _list("secrets", _secret),
         "SecretVersion": _version("secret_versions", files.parse_secret_version),
-        since("0.4.0", "File", when=files.mount_of): _file,
+        "File": _file,
         "FileVersion": _version("file_versions", files.parse_file_version),
-        since("0.11.0", "Keys", when=unit_identity.has_bare_keys): _list("keys", _keys),
-        since("0.4.0", "MovableVolumes"): _words("movable_volumes"),
-        since("0.4.0", "OnVolumeLoss"): _choice("on_volume_loss", ("wait", "start-empty")),
+        "Keys": _list("keys", _keys),
+        "MovableVolumes": _words("movable_volumes"),
+        "OnVolumeLoss": _choice("on_volume_loss", ("wait", "start-empty")),
         "SharedVolumes": _words("shared_volumes"),
-        since("0.4.0", "DumpCommand"): lambda draft, value: setattr(
-            draft.spec, "dump_command", tuple(draft.words(value))
-        ),
-        since("0.4.0", "DumpOf"): _text("dump_of"),
-        since("0.4.0", "VolumeStorage"): _list(
-            "volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))]
-        ),
+        "DumpCommand": lambda draft, value: setattr(draft.spec, "dump_command", tuple(draft.words(value))),
+        "DumpOf": _text("dump_of"),
+        "VolumeStorage": _list("volume_storage", lambda draft, value: [volume_storage.parse(draft.words(value))]),
         "WithVolumes": _words("with_volumes"),
-        since("0.6.0", "Choice"): _recorded_choice,
+        "Choice": _recorded_choice,
     },
 }

@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import fields, is_dataclass
 
 import msgspec
 
-from . import additions, first_versions, instances, parser, syntax
+from . import additions, instances, parser, syntax
 from .dialect import Dialect, dialect_of, marked, unmarked
 from .spec import ExecCommand, UnitSpec
 from .syntax import Problem, UnitFileError
 from .timer import TimerSpec
 
-#: The most characters of a value, and the most machines, that a message shows.
+#: The most characters of a value that a message shows.
 _SHOWN_CHARS_MAX = 200
-_SHOWN_MACHINES_MAX = 5
 #: Fields of a spec whose values would not tell a user what changes.
 _EXPLAINED = {
     "legacy_architecture": "%a: it is the machine's architecture, not always x86-64",
@@ -29,62 +27,26 @@ _EXPLAINED = {
 }
 
 
-def to_store(unit: str, text: str, older: Sequence[str] = (), stored: str = "") -> tuple[str, list[str]]:
-    """The text to store for a submitted file, and warnings.  It is marked only if its two readings differ.
+def to_store(unit: str, text: str, stored: str = "") -> str:
+    """The text to store for a submitted file.  It is marked only if its two readings differ.
 
-    ``older``: the machines that know only the legacy dialect; ``stored``: the unit's text so far.  Raises
-    :class:`UnitFileError` if the file is invalid, or if those machines could not read it.
+    ``stored`` is the unit's text so far.  Raises :class:`UnitFileError` if the file is invalid.
     """
     text = unmarked(text)
     try:
         current = parser.load_as(unit, text, Dialect.CURRENT)
     except UnitFileError:
         if parser.needs_legacy(unit, text):
-            return text, []
+            return text
         raise
     if ("%a" in text or "%v" in text) and parser.needs_legacy(unit, text):
-        return text, []
-    if stored == marked(text):
-        return stored, []
-    if instances.own_texts(text):
-        if older:
-            reason = f"{_name_machines(older)} would ignore the drop-ins of its instances; finish the upgrade first"
-            raise UnitFileError([Problem(unit, 0, "", reason)])
-        return marked(text), []
+        return text
+    if stored == marked(text) or instances.own_texts(text):
+        return marked(text)
     try:
-        differences = list(_differences("", _legacy_spec(unit, text), current))
-    except UnitFileError as error:
-        if not older:
-            return marked(text), []
-        reason = f"{_name_machines(older)} cannot read this file ({error.problems[0]}); finish the upgrade first"
-        raise UnitFileError([Problem(unit, 0, "", reason)]) from None
-    if not differences:
-        return text, []
-    if not older:
-        return marked(text), []
-    return text, [
-        f"{unit} is read as in Argosy 0.2.0, because {_name_machines(older)} can read it in no other way; "
-        f"submitting it after the upgrade will change {'; '.join(differences)}"
-    ]
-
-
-def refuse_new_keys(unit: str, text: str, older: Sequence[str]) -> None:
-    """Raise :class:`UnitFileError` if these machines, which are older than 0.4.0, could not read a valid file.
-
-    Commands use :func:`first_versions.require`, which compares the version of each machine.
-    """
-    for version, new in first_versions.needs_of_file(unit, text) if older else ():
-        reason = f"{_name_machines(older)} cannot read this key, which needs Argosy {version}; finish the upgrade first"
-        raise UnitFileError([Problem(unit, 0, new.key, reason)])
-
-
-def candidates(unit: str, text: str) -> list[str]:
-    """The texts that may be stored for a file, whatever the versions of the machines; raises if it is invalid."""
-    found = [to_store(unit, text)[0]]
-    with suppress(UnitFileError):
-        _legacy_spec(unit, text)
-        found.append(unmarked(text))
-    return list(dict.fromkeys(found))
+        return marked(text) if any(_differences("", _legacy_spec(unit, text), current)) else text
+    except UnitFileError:
+        return marked(text)
 
 
 def changes(unit: str, stored: str, new: str) -> list[str]:
@@ -106,11 +68,6 @@ def _legacy_spec(unit: str, text: str) -> UnitSpec | TimerSpec:
     if new := additions.first(unit, syntax.read(unit, unmarked(text), Dialect.LEGACY).settings):
         raise UnitFileError([Problem(unit, new.line, new.key, "this key or value needs Argosy 0.3.0")])
     return spec
-
-
-def _name_machines(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _SHOWN_MACHINES_MAX} more" if len(names) > _SHOWN_MACHINES_MAX else ""
-    return f"the machines with an earlier version ({', '.join(names[:_SHOWN_MACHINES_MAX])}{more})"
 
 
 def _differences(path: str, old: object, new: object) -> Iterator[str]:

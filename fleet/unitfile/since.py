@@ -1,7 +1,8 @@
 """Declares the first version of a key or an option, in the table that has its parser.
 
 A host refuses a unit file with anything that it does not know, and a leader that cannot read a unit stops it.  So every
-addition is written as ``since("0.5.0", "Key")``, and ``first_versions.py`` finds the version that a file needs.
+addition is written as ``since("0.12.0", "Key")``, and ``first_versions.py`` finds the version that a file needs.
+At the next release, the declaration goes: the hosts that lack the key can no longer be in the cluster.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Whether a rollout needs ``--upgrade-ceph``.  Pure: the client decides it too, for hosts of 0.7.0."""
+"""Whether a rollout needs ``--upgrade-ceph``.  Pure."""
 
 from __future__ import annotations
 

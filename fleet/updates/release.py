@@ -256,15 +256,33 @@ class Entry:
         return ["dir", self.path, self.mode] if self.kind == "dir" else ["link", self.path, self.target]
 
 
-def manifest_bytes(entries: list[Entry], ceph: int | None = 0) -> bytes:
+class Shipped(msgspec.Struct, frozen=True):
+    """The Argosy in a release.  Its version is empty if the builder could not tell, or was older than 0.12.0."""
+
+    version: str = ""
+    is_alone: bool = False  # the release is no whole system, so the launcher's Python runs it
+
+
+def manifest_bytes(entries: list[Entry], ceph: int | None = 0, argosy: Shipped | None = None) -> bytes:
     """Write the manifest of an image.  Earlier versions ignore further keys here, but refuse them in a statement."""
     rows = [entry.record() for entry in sorted(entries, key=lambda entry: entry.path)]
-    programs = {} if ceph == 0 else {"ceph": ceph}
+    programs: dict[str, object] = {} if ceph == 0 else {"ceph": ceph}
+    if argosy is not None and argosy.version:
+        programs["argosy"] = msgspec.to_builtins(argosy)
     return canonical({"format": 1, "chunk": CHUNK_BYTES, "entries": rows, **programs})
 
 
 class _Programs(msgspec.Struct):
     ceph: int | None = 0
+    argosy: Shipped = Shipped()
+
+
+def argosy_in(data: bytes) -> Shipped:
+    """Return what a manifest says about its Argosy."""
+    try:
+        return msgspec.json.decode(data, type=_Programs).argosy
+    except msgspec.DecodeError:
+        return Shipped()
 
 
 def ceph_in(data: bytes) -> int | None:

@@ -7,11 +7,9 @@ from collections.abc import Iterator, Sequence
 from kernel.boot_record import BootRecord
 from kernel.slot_contents import SlotComparison
 
-from ..version import NAMED_MAX, is_older
+from ..version import NAMED_MAX
+from ..window import refusal_to_install
 from ._newer_settings import listed
-
-#: The oldest version of Argosy that opens the files of this one.
-OLDEST_READER = "0.7.0"
 
 
 def why_no_previous(record: BootRecord, running: str, has_installed_slot: bool) -> str:
@@ -44,8 +42,8 @@ def objections(slots: SlotComparison, *, is_member: bool, is_forced: bool) -> It
     previous = slots.other
     if not previous.argosy:
         yield "its previous system does not state its version of Argosy"
-    elif is_older(previous.argosy, OLDEST_READER):
-        yield f"its previous system has Argosy {previous.argosy}, but the store needs {OLDEST_READER} or newer"
+    elif gap := refusal_to_install(previous.argosy, {"its present system": present.argosy}):
+        yield gap
     if is_member and previous.ceph < present.ceph:
         yield (
             f"Ceph {present.ceph} may have rewritten its copies of the storage, which Ceph {previous.ceph} "

@@ -77,7 +77,7 @@ class Volumes:
         self._with_path_volumes: set[str] = set()  # applications that have had one; it spares all others a search
         #: the active replicated volumes
         self.replicated: dict[str, ReplicatedVolume] = {}
-        #: the volumes that are marked as replicated for 0.3.0, each with the units that its marker lists
+        #: the volumes that are marked as replicated, each with the units that its marker lists
         self.markers: dict[str, frozenset[str]] = {}
 
     def set_replicated(self, volume: str, record: ReplicatedVolume | None) -> None:

@@ -75,7 +75,7 @@ def build(
     Raises ``OSError``, and :class:`ReleaseError` for a tree or numbers that a machine would refuse.
     """
     entries, where = store.scan(tree)
-    manifest = release.manifest_bytes(entries, contents.ceph_of(tree))
+    manifest = release.manifest_bytes(entries, contents.ceph_of(tree), contents.argosy_of(tree))
     name = release.digest(manifest)
     sizes = chunk_sizes(release.manifest(manifest, name))
     made = Statement(

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from fleet.updates.release import Shipped
 from kernel.slot_contents import Programs, SlotComparison
 
 from .. import boot
@@ -19,7 +20,7 @@ from . import verity
 _HOME = "usr/lib/argosy"
 #: The output of ``dpkg-query --show``. A release that contains only Argosy lacks it.
 _PACKAGES = f"{_HOME}/packages"
-_VERSION_FILES = ("fleet/version.py", f"{_HOME}/lib/python3*/site-packages/fleet/version.py")
+_VERSION_FILES = (boot.VERSION_FILE, f"{_HOME}/lib/python3*/site-packages/fleet/version.py")
 #: The files that logins, cloud-init and containerd create by themselves.
 _INCIDENTAL = re.compile(
     r"opt/containerd/.*|(root|home/[^/]+)/\."
@@ -54,11 +55,25 @@ def ceph_of(system: Path) -> int | None:
         verity.read(system)
     except OSError:  # No machine boots from it.
         return 0
+    packages = _file_in(system, _PACKAGES)
+    return _major(packages, "ceph-osd") if packages is not None else None
+
+
+def argosy_of(system: Path) -> Shipped:
+    """Return the Argosy in a tree or in a file system, as far as that can be read."""
+    if system.is_dir():
+        return Shipped(_programs(system).argosy, is_alone=(system / boot.VERSION_FILE).exists())
+    if version := boot.version_in(_file_in(system, boot.VERSION_FILE) or ""):
+        return Shipped(version, is_alone=True)
+    return Shipped(_packaged(_file_in(system, _PACKAGES) or ""))
+
+
+def _file_in(system: Path, path: str) -> str | None:
     try:
-        done = subprocess.run(["unsquashfs", "-cat", system.absolute(), _PACKAGES], capture_output=True, check=True)
+        done = subprocess.run(["unsquashfs", "-cat", system.absolute(), path], capture_output=True, check=True)
     except OSError, subprocess.CalledProcessError:
         return None
-    return _major(done.stdout.decode(errors="replace"), "ceph-osd")
+    return done.stdout.decode(errors="replace")
 
 
 def _programs(root: Path) -> Programs:
@@ -68,9 +83,12 @@ def _programs(root: Path) -> Programs:
 
 def _argosy(root: Path, packages: str) -> str:
     """The image of 0.7.0 did not install Argosy as a package."""
+    paths = (path for pattern in _VERSION_FILES for path in root.glob(pattern))
+    return _packaged(packages) or next((boot.version_in(path.read_text()) for path in paths), "")
+
+
+def _packaged(packages: str) -> str:
     found = re.search(r"^argosy\t(\d+\.\d+\.\d+)", packages, re.MULTILINE)
-    for path in (path for pattern in _VERSION_FILES for path in root.glob(pattern)):
-        found = found or re.search(r'^VERSION = "(\d+\.\d+\.\d+)"', path.read_text(), re.MULTILINE)
     return found[1] if found else ""
 
 

@@ -77,7 +77,7 @@ def under_systemd(output: Path) -> Processes:
 
 def under_argosy(unit: str, text: str) -> Processes:
     """What the unit manager passes to its runner for the text that the cluster would store."""
-    spec = parser.load(unit, readings.to_store(unit, text)[0])[0]
+    spec = parser.load(unit, readings.to_store(unit, text))[0]
     machine: Any = SimpleNamespace(name="m1", endpoint="")
     files: Any = SimpleNamespace(read_environment=lambda path: {path: Path(path).read_bytes()})
     workload: Any = SimpleNamespace(notes=Notes(), main_pid=0)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from fleet import withdrawal
 from fleet.endpoints import MAPPINGS_MAX, Place, is_valid, record_of
 from fleet.records import EndpointRecord, PortMapping
-from fleet.unitfile import parser, readings
+from fleet.unitfile import parser
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.ingress.routes import UNIT_ROUTES_MAX
 from fleet.unitfile.spec import UnitSpec
@@ -85,12 +85,6 @@ def test_the_name_of_the_service(line: str, service: str) -> None:
 def test_invalid_values_are_refused(line: str, message: str) -> None:
     with pytest.raises(UnitFileError, match=message):
         spec(PROCESS + line)
-
-
-@pytest.mark.parametrize("line", ["Service=shop", "WithdrawDelay=2s"])
-def test_the_keys_are_refused_while_a_machine_cannot_read_them(line: str) -> None:
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.to_store("api.service", PROCESS + line, older=["m2"])
 
 
 def test_clients_of_a_virtual_address_get_the_default_delay() -> None:

@@ -11,7 +11,7 @@ import pytest
 from cli.files.sources import leaving_links, packed, read_source
 from fleet.files import archive, layout
 from fleet.files.archive import Entry, Kind
-from fleet.unitfile import parser, readings
+from fleet.unitfile import parser
 from fleet.unitfile.files import ShippedFile
 from fleet.unitfile.syntax import UnitFileError
 
@@ -55,12 +55,6 @@ def test_what_cannot_work_is_refused(text: str, problem: str) -> None:
     with pytest.raises(UnitFileError) as raised:
         parser.check("web.service", text)
     assert problem in str(raised.value)
-
-
-@pytest.mark.parametrize("line", ["File=a", f"SecretVersion=a@{'0' * 32}"])
-def test_the_keys_wait_for_the_end_of_an_upgrade(line: str) -> None:
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.to_store("web.service", PROCESS + line, older=["m2"])
 
 
 @pytest.mark.parametrize(

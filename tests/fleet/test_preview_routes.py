@@ -8,7 +8,7 @@ from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.ingress import offers
 from fleet.ingress.certificate_plan import Inventory
 from fleet.ingress.records import CONFIG, ROUTES, IngressConfig, RouteRecord
-from fleet.unitfile import first_versions, parser
+from fleet.unitfile import parser
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.ingress import passwords, routes
 from fleet.unitfile.ingress.routes import Tls
@@ -155,10 +155,9 @@ def test_a_sealed_container_has_only_protected_routes_of_a_preview(text, problem
         parser.load_shared("web.service", marked(text))
 
 
-def test_an_earlier_version_neither_reads_a_preview_nor_sends_it_requests():
+def test_an_earlier_version_sends_a_preview_no_requests():
     """An ingress sends no request to an instance with a term that it does not know."""
     text = f"a.test,preview,{OFFICE}"
-    assert "0.9.0" in {version for version, _ in first_versions.needs_of_file("web.service", SEALED.format(text))}
     assert ("a.test", "is_preview") in offers.required(offers.write([routes.parse(text)]))
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from fleet import unit_identity
-from fleet.unit_identity import KeyRight
-from fleet.unitfile import first_versions, parser
+from fleet.unit_identity import KeyRight, has_bare_keys
+from fleet.unitfile import parser
 from fleet.unitfile.syntax import UnitFileError
 
 FILE = "[Service]\nExecStart=/bin/true\n[X-Argosy]\n"
@@ -66,9 +66,8 @@ def test_an_empty_key_and_an_announcement_without_a_slash_are_refused(line: str)
         *((value, True) for value in ("a read", "/a read, b/ write", "/a read prefix", "%p/ read", "%%h read")),
     ],
 )
-def test_only_the_new_forms_need_the_new_version(value: str, is_new: bool) -> None:
-    needs = first_versions.needs_of_file("a.service", f"{FILE}Keys={value}\n")
-    assert [version for version, _ in needs] == ["0.11.0"] * is_new
+def test_keys_without_a_slash_or_with_prefix_are_bare(value: str, is_new: bool) -> None:
+    assert has_bare_keys(value) == is_new
 
 
 def test_no_secret_may_replace_the_token() -> None:

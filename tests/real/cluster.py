@@ -171,6 +171,7 @@ def alive(pid: int) -> bool:
 
 def signal_process(pid: int, number: int) -> None:
     """Send a signal, and ignore a process that has exited."""
+    assert pid, "there is no such process, and 0 would signal the tests themselves"
     try:
         os.kill(pid, number)
     except ProcessLookupError:
@@ -325,7 +326,7 @@ class Cluster:
     def ask(self, verb: str, seconds: float = 8.0, **args: Any) -> Any:
         """Run a verb over a kept link, which is cheaper than a process for each poll."""
         if self._session is None:
-            self._session = ClientSession(context=str(self.context), timeout=seconds)
+            self._session = ClientSession(context=str(self.context), timeout=seconds, checks_version=False)
         try:
             return self._session.try_ask(verb, seconds, **args)
         except ClientTimeout:

@@ -86,6 +86,7 @@ class Publisher:
         argosy: str = VERSION,
         ceph: int = 0,
         docker: int = 0,
+        states_argosy: bool = False,
     ) -> None:
         """Sign a release, put its chunks on the first machine, and offer it."""
         tree = self.folder / f"tree-{version}"
@@ -96,7 +97,7 @@ class Publisher:
         packages.parent.mkdir(parents=True)
         packages.write_text(f"argosy\t{argosy}\nceph-osd\t{ceph}.2\ndocker.io\t{docker}.1\n")
         entries, where = store.scan(tree)
-        data = release.manifest_bytes(entries, ceph)
+        data = release.manifest_bytes(entries, ceph, release.Shipped(argosy) if states_argosy else None)
         now = int(self.fleet.machines[0].wall())
         made = release.Statement("argosy", version, sequence, floor, now, now + 86400 * 365, release.digest(data), 1)
         pieces = {release.digest(data): data}

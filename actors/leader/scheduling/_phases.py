@@ -13,7 +13,6 @@ from ._arrivals import follow_moves
 from ._reliefs import follow_reliefs
 from ._trials import end_trials
 from .decisions import Pass
-from .downgrade import mark_volumes
 from .forecasts import Forecasts
 from .host_names import record_host_names
 from .impaired import leave_engineless
@@ -25,6 +24,7 @@ from .replicated import create_volumes, move_volumes
 from .split_applications import leave_split
 from .starved import leave_starved
 from .successors import leave_without_image
+from .volume_markers import mark_volumes
 
 
 class UpdatePhases:

@@ -100,8 +100,7 @@ async def check_files(call: Call, args: FilesArguments, is_plan: bool = False, i
             await pace.spend(len(content))
             first_versions.require(unit, content, outdated)
             stored = fleet.unit(unit)
-            content, about_dialect = readings.to_store(unit, content, stored=stored.content if stored else "")
-            checked.warnings.extend(about_dialect)
+            content = readings.to_store(unit, content, stored.content if stored else "")
             content = partitions.to_store(unit, content, stored.content if stored else "", replicated)
             await pace.spend(2 * len(content))
             if is_timer(unit):

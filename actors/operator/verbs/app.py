@@ -80,7 +80,7 @@ class DataCheck(Struct, frozen=True):
 
 
 class DeployedArguments(AppArguments, frozen=True):
-    """``client_version`` tells which keys of unit files the caller can parse.  Clients before 0.8.0 send none."""
+    """``client_version`` lets a host refuse a client that is too old: no other command of those tells its version."""
 
     client_version: str = ""
 

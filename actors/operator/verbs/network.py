@@ -74,7 +74,6 @@ class NetworkRow(Struct):
 
 ENABLE = Verb("network.enable", EnableArguments).answering(list[NetworkRow])
 STATUS = Verb("network.status", Arguments)
-FURTHER_UNITS = Verb("network.further-units", Arguments).answering(list[str])
 CHECK = Verb("network.check", CheckArguments)
 SURVEY_HERE = Verb("host.network-survey", SurveyArguments)
 PREPARE_CHECK_HERE = Verb("host.network-prepare-check", Arguments)

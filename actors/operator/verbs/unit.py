@@ -209,13 +209,6 @@ class VersionArguments(Arguments, frozen=True):
     argosy: Annotated[str, Meta(pattern=r"^[0-9]{1,9}(\.[0-9]{1,9})*$")]
 
 
-class Overlaps(Struct):
-    """The first units that have two runs, and the first that run on side 1."""
-
-    on_trial: list[str]
-    on_other_side: list[str]
-
-
 SUBMIT = Verb("unit.submit", SubmitArguments).answering(Submitted)
 START = Verb("unit.start", ChangeArguments).answering(_rows)
 STOP = Verb("unit.stop", ChangeArguments)
@@ -223,7 +216,6 @@ LOAD = Verb("unit.load", ChangeArguments)
 UNLOAD = Verb("unit.unload", ChangeArguments)
 RESTART = Verb("unit.restart", ChangeArguments).answering(_rows)
 RESTART_ROLLING = Verb("unit.restart-rolling", ChangeArguments)
-OVERLAPS = Verb("unit.overlaps", Arguments).answering(Overlaps)
 NEWER_SETTINGS = Verb("unit.newer-settings", VersionArguments).answering(list[str])
 RELOAD = Verb("unit.reload", UnitsArguments)
 DESTROY = Verb("unit.destroy", ChangeArguments).answering(either(Destroyed, bool))

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from ..since import since
 from . import devices, hooks, private_keys, values
 from .section import ContainerSpec
 from .writer import Writer
@@ -57,15 +56,15 @@ ROWS: dict[str, Row] = {
 KEYS: dict[str, Callable[[ContainerSpec, str], None]] = {
     **{key: _parsed(row.attribute, row.parse) for key, row in ROWS.items()},
     "Privileged": _parsed("is_privileged", values.boolean),
-    since("0.5.0", "Sealed"): _parsed("is_sealed", values.boolean),
+    "Sealed": _parsed("is_sealed", values.boolean),
     "HostNamespace": _host_namespace,
     "DeviceRule": lambda spec, value: spec.device_rules.append(_RULE(value)),
-    since("0.6.0", "DeviceRequest"): devices.take_request,
-    since("0.6.0", "PostStart"): lambda spec, value: hooks.take(spec.post_start, value),
-    since("0.6.0", "PreStop"): lambda spec, value: hooks.take(spec.pre_stop, value),
-    since("0.8.0", "CopySecret"): lambda spec, value: spec.copied_secrets.append(value),
-    since("0.8.0", "PrivateKey"): lambda spec, value: private_keys.take(spec.private_keys, value),
-    since("0.9.0", "HealthStartInterval"): _health_start_interval,
+    "DeviceRequest": devices.take_request,
+    "PostStart": lambda spec, value: hooks.take(spec.post_start, value),
+    "PreStop": lambda spec, value: hooks.take(spec.pre_stop, value),
+    "CopySecret": lambda spec, value: spec.copied_secrets.append(value),
+    "PrivateKey": lambda spec, value: private_keys.take(spec.private_keys, value),
+    "HealthStartInterval": _health_start_interval,
 }
 
 

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from typing import Any
 
 from .. import secrets, syntax
-from ..since import since
 from . import devices, engine_keys, mounts, networks, values
 from .section import ContainerSpec, DeviceRequest
 from .values import absolute, boolean, finite, matching
@@ -200,10 +199,6 @@ def _device(spec: ContainerSpec, value: str) -> None:
         spec.optional_devices.append(spec.devices[-1][0])
 
 
-def _names_cdi_device(value: str) -> bool:
-    return any(devices.CDI_NAME.fullmatch(word.strip("\"'")) for word in value.split())
-
-
 def _unmasked(value: str) -> list[str]:
     return ["*" if path.lower() == "all" else absolute(path) for path in value.split(":")]
 
@@ -294,9 +289,9 @@ KEYS: dict[str, Parser] = {
     "Label": _pair("labels", label_name, needs_value=False),
     "Annotation": _annotation,
     "RunInit": _parsed("run_init", boolean),
-    since("0.6.0", "Volume", mounts.has_subpath): mounts.take_volume,
+    "Volume": mounts.take_volume,
     "Secret": _take_secret,
-    since("0.6.0", "Mount", mounts.has_subpath): mounts.take_mount,
+    "Mount": mounts.take_mount,
     "Tmpfs": mounts.take_tmpfs,
     "VolatileTmp": mounts.take_volatile_tmp,
     "ReadOnly": _parsed("read_only", boolean),
@@ -316,7 +311,7 @@ KEYS: dict[str, Parser] = {
     "Ulimit": _ulimit,
     "AddCapability": _each("add_capabilities", _one(values.capability)),
     "DropCapability": _each("drop_capabilities", _one(values.capability)),
-    since("0.6.0", "AddDevice", _names_cdi_device): _device,
+    "AddDevice": _device,
     "Sysctl": _pair(
         "sysctls", matching(r"[a-z0-9_]+(\.[A-Za-z0-9_/-]+)+", "a kernel parameter like net.core.somaxconn")
     ),
@@ -335,9 +330,7 @@ KEYS: dict[str, Parser] = {
     "HealthTimeout": _health("health_timeout", finite),
     "HealthRetries": _health("health_retries", values.between(1, 1000)),
     "HealthStartPeriod": _health("health_start_period", finite, zero=True),
-    since("0.7.0", "HealthOnFailure", lambda value: "heal" in value.lower()): _choice(
-        "health_on_failure", ("none", "kill", "restart", "stop", "heal")
-    ),
+    "HealthOnFailure": _choice("health_on_failure", ("none", "kill", "restart", "stop", "heal")),
     "Notify": _notify,
     "Pull": _choice("pull", ("missing", "always", "never", "newer")),
     "Retry": _parsed("retry", values.between(0, 100)),

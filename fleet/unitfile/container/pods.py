@@ -6,7 +6,6 @@ ports and address.  The containers that name the pod are bound to that unit, and
 
 from __future__ import annotations
 
-from ..since import since
 from ..spec import UnitSpec
 from . import keys, mounts
 from .section import ContainerSpec
@@ -21,7 +20,7 @@ KEYS: tuple[str, ...] = (
     PodName Network NetworkAlias PublishPort HostName AddHost DNS DNSOption DNSSearch Label ShmSize UserNS Volume
     PodmanArgs ServiceName
     """.split(),
-    since("0.5.0", "Sealed"),
+    "Sealed",
 )
 IGNORED = {
     "ExitPolicy": "a pod runs until its unit is stopped, as with ExitPolicy=continue",

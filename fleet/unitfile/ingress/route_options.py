@@ -10,33 +10,21 @@ from kernel.host_port import PORT_MAX
 
 from ...records import Record
 from ..secrets import check_name
-from ..since import since
 from . import passwords
 
 #: Options without a value, those that may be repeated, and all of them.
 SWITCHES: tuple[str, ...] = (
-    since("0.4.0", "hsts"),
-    since("0.4.0", "sticky"),
-    since("0.4.0", "strip-prefix"),
-    since("0.7.0", "abort-on-close"),
-    since("0.7.0", "fail-open"),
-    since("0.9.0", "preview"),
-    since("0.9.0", "preview-wildcard"),
-    since("0.9.0", "deliver-abandoned"),
+    "hsts",
+    "sticky",
+    "strip-prefix",
+    "abort-on-close",
+    "fail-open",
+    "preview",
+    "preview-wildcard",
+    "deliver-abandoned",
 )
-LISTS: tuple[str, ...] = (since("0.4.0", "allow"), since("0.4.0", "header"), since("0.9.0", "auth-header"))
-KEYS = (
-    *SWITCHES,
-    *LISTS,
-    since("0.4.0", "password-secret"),
-    since("0.4.0", "protocol"),
-    since("0.4.0", "rate"),
-    since("0.4.0", "redirect"),
-    since("0.4.0", "timeout"),
-    since("0.9.0", "auth"),
-    since("0.11.0", "hold"),
-    since("0.11.0", "finish"),
-)
+LISTS: tuple[str, ...] = ("allow", "header", "auth-header")
+KEYS = (*SWITCHES, *LISTS, "password-secret", "protocol", "rate", "redirect", "timeout", "auth", "hold", "finish")
 #: Those of a TCP route.
 TCP_KEYS = ("allow", "protocol", "rate", "timeout")
 #: The fields of :class:`RouteOptions` that keep visitors out.

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from kernel.host_port import PORT_MAX
 
-from ..since import since
 from . import route_options
 from .route_options import NO_OPTIONS, RouteOptions
 
@@ -31,13 +30,8 @@ WILDCARD = "*."
 TLS = "tls:"
 #: The port of a route that only keeps its requests from a shorter one.  Nothing is expected to listen there.
 DISCARD_PORT = 9
-#: The options that are read here, and the empty name, which stands for the host and path.
-NAMES = (
-    "port",
-    "tls",
-    since("0.4.0", "", when=lambda location: location.startswith((TCP, "*"))),
-    since("0.6.0", "", when=lambda location: location.startswith(TLS)),
-)
+#: The options that are read here.
+NAMES = ("port", "tls")
 _HTTPS_PORT = "443"
 _FORM = "HOST[/PATH][,OPTION...]"
 #: A comma in the value of an option is doubled.

@@ -75,10 +75,10 @@ def test_what_is_accepted_leaves_the_protected_fields_unchanged(text: str, is_ma
         except Forbidden, UnitFileError:
             continue
         accepted += 1
-        for candidate in readings.candidates(TEMPLATE, content):
-            for unit in (TEMPLATE, "api@2.service", "api@root.service"):
-                with suppress(UnitFileError):  # then it does not run
-                    assert given(unit, candidate) == given(unit, stored), repr(content)
+        candidate = readings.to_store(TEMPLATE, content)
+        for unit in (TEMPLATE, "api@2.service", "api@root.service"):
+            with suppress(UnitFileError):  # then it does not run
+                assert given(unit, candidate) == given(unit, stored), repr(content)
     assert accepted
 
 

@@ -13,11 +13,10 @@ from fleet.container.arguments import EngineNetwork
 from fleet.network import attachments
 from fleet.network.records import Mode, NetworkConfig
 from fleet.network.resolv_conf import ResolvConf
-from fleet.unitfile import dialect, parser, readings
+from fleet.unitfile import dialect, parser
 from fleet.unitfile.container import pods
 from fleet.unitfile.container.section import ContainerSpec, PrivateNetwork
 from fleet.unitfile.spec import UnitSpec
-from fleet.unitfile.syntax import UnitFileError
 
 from ...fleet.container.requests import start
 from .test_companions import spec, stored, verified, write
@@ -119,15 +118,6 @@ def test_files_that_are_missing_count_as_empty() -> None:
 def test_refusals(of_network: str, lines: list[str], reason: str) -> None:
     write("front.network", of_network)
     assert reason in problems("Network=front.network", *lines)
-
-
-@pytest.mark.parametrize(
-    "lines", [["Network=front.network"], ["Network=a", "Network=b"], ["NetworkAlias=a"], ["Pod=app.pod"]]
-)
-def test_they_are_not_stored_while_a_machine_has_the_previous_version(lines: list[str]) -> None:
-    write("app.pod")
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.to_store("web.service", stored(*lines), older=["m2"])
 
 
 def test_on_the_bridge_the_engine_learns_no_names() -> None:

@@ -21,7 +21,7 @@ def file(lines: str = "", network: str = NETWORK) -> str:
 
 def problem(text: str, before: str = "", unit: str = UNIT) -> str:
     parser.check(unit, text)
-    new, old = (readings.to_store(unit, one)[0] if one else "" for one in (text, before))
+    new, old = (readings.to_store(unit, one) if one else "" for one in (text, before))
     return confinement.problem("shop", unit, new, old, UNITS)
 
 
@@ -62,7 +62,7 @@ def test_a_file_of_an_instance_cannot_hide_in_continued_lines(unit: str) -> None
     """Quadlet continues a line after two backslashes; the reader that finds the files of instances does not."""
     lines = instances.section("1", "[Service]\nExecStart=/bin/sh\n[X-Argosy]\nApplication=shop\n").split("\n")
     text = file("[Unit]\n" + "".join(f"Description=a\\\\\n{line}\n" for line in lines if line))
-    assert parser.load_shared("shop-web@1.service", readings.to_store(unit, text)[0]).container is None
+    assert parser.load_shared("shop-web@1.service", readings.to_store(unit, text)).container is None
     assert "can be read in two ways" in problem(text, unit=unit)
 
 
@@ -111,7 +111,7 @@ def test_a_volume_with_a_device_has_a_name_that_no_operator_can_mount(settings: 
         "root.volume": f"[Volume]\n{settings}\n",
     }
     [unit] = units_of(Project("shop", "/srv/shop", files)).files
-    container = parser.load_shared(unit.name, readings.to_store(unit.name, unit.merged()[0])[0]).container
+    container = parser.load_shared(unit.name, readings.to_store(unit.name, unit.merged()[0])).container
     assert container is not None
     assert "does not belong to shop" in problem(file(f"Volume={container.mounts[0]['Source']}:/host"))
 

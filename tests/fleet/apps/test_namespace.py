@@ -28,7 +28,7 @@ def stored(files: dict[str, str]) -> dict[str, str]:
     for file in units_of(Project("shop", "/srv/shop", files)).files:
         unit = names.parse(file.name).full
         parser.check(unit, file.merged()[0])
-        texts[unit] = readings.to_store(unit, file.merged()[0])[0]
+        texts[unit] = readings.to_store(unit, file.merged()[0])
     return texts
 
 
@@ -114,7 +114,7 @@ def test_only_administrators_give_a_container_what_is_not_its_applications(
     lines: str, named: str, may_stay: bool
 ) -> None:
     unit = "shop-web@.service"
-    text = readings.to_store(unit, f"[X-Argosy]\nApplication=shop\n[Container]\nImage=web:1\n{lines}\n")[0]
+    text = readings.to_store(unit, f"[X-Argosy]\nApplication=shop\n[Container]\nImage=web:1\n{lines}\n")
     assert named in confinement.problem("shop", unit, text, "", UNITS)
     assert bool(confinement.problem("shop", unit, text, text, UNITS)) != may_stay
 

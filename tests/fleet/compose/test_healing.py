@@ -11,7 +11,7 @@ from fleet.apps.choices import Choice, Kind
 from fleet.apps.project import Project, ProjectError
 from fleet.compose.source import Source
 from fleet.compose.translation import translate
-from fleet.unitfile import dialect, first_versions, parser
+from fleet.unitfile import dialect, parser
 
 from .projects import HOME, IMAGE, MemoryDisk, lines, notes, project, refusal
 
@@ -44,7 +44,6 @@ def test_nothing_heals_until_all_machines_can_read_the_key():
     assert HEALS not in lines(translated({}, OVERLAY, version="0.6.0"))
     with pytest.raises(ProjectError, match="finish the upgrade first"):
         translated({"x-argosy": {"heal": True}}, {}, version="0.6.0")
-    assert [version for version, _ in first_versions.needs_of_file("a.service", f"[Container]\n{HEALS}\n")] == ["0.7.0"]
 
 
 @pytest.mark.parametrize(

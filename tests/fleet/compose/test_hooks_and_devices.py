@@ -10,7 +10,7 @@ import pytest
 from fleet.apps import confinement
 from fleet.records.machines import Devices
 from fleet.scheduling.placement import Candidate, Placements, lasting_refusal, refusal
-from fleet.unitfile import dialect, first_versions
+from fleet.unitfile import dialect
 from fleet.unitfile.container.powers import way_to_machine
 from fleet.unitfile.container.seal import breaches, breaches_of_unit
 from fleet.volumes.usage import Volumes
@@ -66,12 +66,6 @@ def test_a_subpath_and_gpus_reach_the_engine() -> None:
     ]
     assert spec(found).volumes == ("data",) and "subpath needs Docker Engine 26" in notes(found)
     assert "DeviceRequest" in dict(breaches(spec(found).container))
-
-
-@pytest.mark.parametrize("service", [{"volumes": [PART]}, GPU, CDI, {"pre_stop": [{"command": ["a"]}]}])
-def test_machines_of_an_earlier_version_keep_these_keys_off(service: dict[str, Any]) -> None:
-    needs = first_versions.needs_of_file("web.service", web(service).files["web.container"])
-    assert "0.6.0" in {version for version, _ in needs}
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,6 @@ from typing import Any
 
 import pytest
 
-from fleet.unitfile import first_versions
-
 from .projects import project, refusal, spec, volume
 
 DATA = {"volumes": {"data": {}}}
@@ -51,9 +49,3 @@ def test_a_percentage_is_rounded_down_to_at_least_one() -> None:
 def test_a_wrong_percentage_is_refused_at_its_key(value: str) -> None:
     service = {"deploy": {"replicas": 6}, "x-argosy": {"max_unavailable": value}}
     assert "x-argosy.max_unavailable" in refusal({"web": service})
-
-
-@pytest.mark.parametrize(("value", "versions"), [("10", []), ("10%", ["0.8.0"]), ("10%%", ["0.8.0"])])
-def test_only_a_percentage_waits_for_the_upgrade(value: str, versions: list[str]) -> None:
-    needs = first_versions.needs_of_file("web@.service", f"[X-Argosy]\nMaxUnavailable={value}\n")
-    assert [version for version, _ in needs] == versions

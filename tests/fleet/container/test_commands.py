@@ -2,19 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
-
 from fleet.service import Service
 from fleet.service_types import Arm
-from fleet.unitfile import parser, readings
-from fleet.unitfile.syntax import UnitFileError
+from fleet.unitfile import parser
 
 from .requests import UNIT, load, problems, text_of, warnings
-
-
-def test_they_are_not_stored_while_a_machine_would_refuse_them() -> None:
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.to_store(UNIT, text_of("[Service]", "ExecStartPre=mkdir -p /srv/a"), older=["m1"])
 
 
 def test_the_stop_timeout_of_the_container_does_not_shorten_them() -> None:

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.unitfile import readings
-from fleet.unitfile.syntax import UnitFileError
-
-from .requests import UNIT, body, host, load, problems, start, text_of
+from .requests import body, host, load, problems, start
 
 
 @pytest.mark.parametrize(
@@ -52,9 +49,3 @@ def test_an_inline_secret_arrives_unchanged_and_is_no_variable() -> None:
     assert not run.secrets
     with pytest.raises(ValueError, match="secret pw is not kept"):
         start(spec)
-
-
-@pytest.mark.parametrize("line", ["Tty=yes", "Volume=/a:/b:create", "Secret=pw,type=inline,target=PW"])
-def test_machines_of_the_previous_version_do_not_get_them(line: str) -> None:
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.to_store(UNIT, text_of(line), older=["m2"])

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
 from fleet.unitfile import dialect, parser, readings
-from fleet.unitfile.syntax import UnitFileError
 
 from .requests import UNIT, start, text_of
 
@@ -35,7 +32,7 @@ def test_the_request_is_that_of_the_earlier_release() -> None:
 def test_a_file_that_means_the_same_is_stored_as_it_is() -> None:
     lines = ("Exec=httpd -p ${PORT} ${A}", "Environment=A=1", "Volume=data:/a", "PublishPort=http:80", "HealthCmd=true")
     text = text_of(*lines, "[Service]\nMemoryMax=1G\n[X-Argosy]\nPort=http")
-    assert readings.to_store(UNIT, text) == (text, [])
+    assert readings.to_store(UNIT, text) == text
 
 
 def test_a_plan_says_what_would_change() -> None:
@@ -43,11 +40,3 @@ def test_a_plan_says_what_would_change() -> None:
     changes = "\n".join(readings.changes(UNIT, text, dialect.marked(text)))
     for part in ("HealthCmd", "StopTimeout: 10 becomes 120", "variables of [Service]", "allow execution"):
         assert part in changes
-
-
-@pytest.mark.parametrize(
-    "line", ["Volume=/a:/b:U", "Timezone=UTC", "Memory=1.5G", "Environment=A", "AddDevice=-/dev/a", "Network=pasta"]
-)
-def test_what_it_refused_waits_for_the_end_of_an_upgrade(line: str) -> None:
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.to_store(UNIT, text_of(line), older=["m1"])

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from fleet.ingress import claims
-from fleet.unitfile import parser, readings
+from fleet.unitfile import parser
 from fleet.unitfile.dialect import marked
 from fleet.unitfile.ingress.passwords import users_in
 from fleet.unitfile.ingress.route_options import RouteOptions
@@ -72,13 +72,6 @@ def test_unusable_passwords_are_refused_without_repeating_them(text: str) -> Non
     with pytest.raises(ValueError, match="htpasswd -nB") as caught:
         users_in(text.encode())
     assert "hunter2" not in str(caught.value)
-
-
-@pytest.mark.parametrize("value", ["b.test *.a.test", "tcp:22", "a.test,sticky", r'"a.test\x2callow=::1"'])
-def test_the_new_forms_wait_for_the_upgrade(value: str) -> None:
-    readings.refuse_new_keys("shop.service", f"{HEAD}Route=a.test/tcp:1,port=80,tls=none", ["m2"])
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.refuse_new_keys("shop.service", f"{HEAD}Route={value}", ["m2"])
 
 
 def test_the_longer_hold_and_finish_apply_during_a_rollout() -> None:

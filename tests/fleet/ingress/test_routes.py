@@ -16,7 +16,7 @@ from fleet.ingress.servers import target
 from fleet.ingress.settings import check_settings
 from fleet.ingress.table import RouteTable
 from fleet.records import EndpointRecord, NamedPort, PortMapping
-from fleet.unitfile import first_versions, parser, readings
+from fleet.unitfile import parser, readings
 from fleet.unitfile.ingress import routes
 from fleet.unitfile.ingress.routes import Route, Tls
 from fleet.unitfile.spec import UnitSpec
@@ -26,7 +26,7 @@ HEAD = "[Service]\nExecStart=/bin/serve\n[X-Argosy]\n"
 
 
 def spec(keys: str) -> UnitSpec:
-    return parser.load("shop@eu.service", readings.to_store("shop@eu.service", HEAD + keys)[0])[0]
+    return parser.load("shop@eu.service", readings.to_store("shop@eu.service", HEAD + keys))[0]
 
 
 def test_routes_are_normalized_and_imply_a_port() -> None:
@@ -77,11 +77,6 @@ def test_an_accepted_route_has_no_character_that_haproxy_interprets(text: str, f
     except ValueError:
         return
     assert re.fullmatch(r"(\*\.)?[a-z.]+(/[a-zK./]*)?", name)
-
-
-def test_a_route_is_not_stored_beside_an_earlier_version() -> None:
-    with pytest.raises(UnitFileError, match="finish the upgrade first"):
-        readings.to_store("shop.service", HEAD + "Route=a.test", older=["m2"])
 
 
 def test_a_cluster_has_a_limited_number_of_routes() -> None:
@@ -156,10 +151,8 @@ def test_the_endpoints_of_one_application_follow_their_changes() -> None:
     assert list(table.endpoints_of("shop-")) == [b"shop-api"]
 
 
-def test_a_route_that_is_passed_through_needs_the_new_version_and_owns_its_host_name() -> None:
+def test_a_route_that_is_passed_through_owns_its_host_name() -> None:
     assert routes.parse("tls:Shop.Test.") == Route("tls:shop.test", "", "443", Tls.NONE)
-    needed = {version for version, _ in first_versions.needs_of_file("a.service", f"{HEAD}Route=tls:a.test")}
-    assert needed == {"0.6.0"}
     passed = Claim("tls:a.test", "own", Tls.NONE, "own.service")
     terminated = Claim("a.test/api", "api", Tls.DEFAULT, "api.service")
     assert "would get the HTTPS requests" in claims.conflict([passed], [terminated])

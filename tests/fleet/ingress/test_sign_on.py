@@ -9,7 +9,6 @@ from fleet.apps.exposure.protections import Unprotectable, protected_like
 from fleet.ingress import claims, enforcement, offers
 from fleet.ingress.claims import Claim
 from fleet.ingress.proxy import Layout, Server, Wanted
-from fleet.unitfile import first_versions
 from fleet.unitfile.ingress import routes
 from fleet.unitfile.ingress.route_options import SignOn
 from fleet.unitfile.ingress.routes import Tls
@@ -26,9 +25,6 @@ def test_the_options_are_read() -> None:
     options = routes.parse(text).options
     assert options.auth == SignOn("login.sso.internal", 4180, "/verify?rd=a,b", ("remote_name", "x-user"))
     assert options.summary()[0] == "auth=http://login.sso.internal:4180/verify"
-    assert [
-        version for version, _ in first_versions.needs_of_file("a.service", f"[X-Argosy]\nRoute=a.test,{AUTH}")
-    ] == ["0.9.0"]
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ DIFFERENT = "[Service]\nExecStart=/bin/sleep 600 \\ \nUser=nobody\n"
 
 
 def test_a_file_with_one_reading_is_stored_as_it_is() -> None:
-    assert readings.to_store(UNIT, SAME) == readings.to_store(UNIT, SAME, ["m2"]) == (SAME, [])
+    assert readings.to_store(UNIT, SAME) == SAME
 
 
 @pytest.mark.parametrize(
@@ -45,15 +45,14 @@ def test_a_file_with_one_reading_is_stored_as_it_is() -> None:
     ],
 )
 def test_a_file_with_two_readings_is_marked(text: str, change: str) -> None:
-    stored, warnings = readings.to_store(UNIT, text)
-    assert (stored, warnings) == (marked(text), [])
+    stored = readings.to_store(UNIT, text)
+    assert stored == marked(text)
     assert change in "\n".join(readings.changes(UNIT, text, stored))
 
 
 def test_a_submitted_marker_has_no_effect() -> None:
     twice = marked(SAME) + marked("")
-    assert readings.to_store(UNIT, twice)[0] == unmarked(twice) == SAME
-    assert readings.to_store(UNIT, marked(DIFFERENT), ["m2"])[0] == DIFFERENT
+    assert readings.to_store(UNIT, twice) == unmarked(twice) == SAME
 
 
 def test_a_marker_is_void_if_the_text_was_changed() -> None:
@@ -81,7 +80,7 @@ def test_a_health_check_that_never_ran_does_not_change_the_dialect() -> None:
 )
 def test_values_that_nobody_reads_need_no_new_version(lines: str) -> None:
     text = MINIMAL + lines
-    assert readings.to_store(UNIT, text) == readings.to_store(UNIT, text, ["m2"]) == (text, [])
+    assert readings.to_store(UNIT, text) == text
 
 
 def test_the_marker_consists_of_settings_that_operators_cannot_change() -> None:
@@ -90,15 +89,15 @@ def test_the_marker_consists_of_settings_that_operators_cannot_change() -> None:
         assert [setting.section for setting in settings[-2:]] == ["X-Argosy-Dialect"] * 2
 
 
-def test_nothing_is_marked_while_a_machine_has_an_earlier_version() -> None:
-    stored, [warning] = readings.to_store(UNIT, DIFFERENT, ["m2"])
-    assert stored == DIFFERENT and "(m2)" in warning and "User: '' becomes 'nobody'" in warning
-    with pytest.raises(UnitFileError, match=r"\(m2\) cannot read this file .* finish the upgrade"):
-        readings.to_store(UNIT, MINIMAL + "[Unit]\nDescription=90% full\n", ["m2"])
+@pytest.mark.parametrize("line", ["PreferSite=no", "MaxUnavailable=10%", "Keys=jobs/ read", "OnVolumeLoss=wait"])
+def test_a_file_with_a_later_key_is_stored_as_the_earlier_releases_did(line: str) -> None:
+    """Another text would restart its unit when an unchanged file is submitted again."""
+    text = f"{MINIMAL}[X-Argosy]\n{line}\n"
+    assert readings.to_store("web@.service", text) == marked(text)
 
 
-def test_a_machine_that_rolls_back_changes_no_marked_unit() -> None:
-    assert readings.to_store(UNIT, DIFFERENT, ["m2"], stored=marked(DIFFERENT)) == (marked(DIFFERENT), [])
+def test_an_unchanged_file_keeps_its_marker() -> None:
+    assert readings.to_store(UNIT, SAME, stored=marked(SAME)) == marked(SAME)
 
 
 def test_a_stored_file_that_is_now_refused_still_loads() -> None:

@@ -107,7 +107,7 @@ def of_instance(text: str) -> tuple[str, dropins.Origins]:
 
 def test_only_its_instance_gets_a_drop_in() -> None:
     text, _ = of_instance('[Service]\nEnvironment="A=first \\\n\u2028one" C=\\\\')
-    stored, _ = readings.to_store("shop@.service", text)
+    stored = readings.to_store("shop@.service", text)
     assert parser.verify("shop@.service", text) == ([], [])
     assert parser.load_shared("shop@2.service", stored).environment == {"A": "base", "B": "all"}
     assert parser.load_shared("shop@1.service", stored).environment == {"A": "first  \u2028one", "B": "all", "C": "\\"}
@@ -117,11 +117,6 @@ def test_the_drop_ins_of_instances_are_checked_with_their_template() -> None:
     text, origins = of_instance("[Service]\nBad=1\n")
     [problem] = parser.verify("shop@.service", text, "shop@.service", origins)[0]
     assert (problem.file, problem.line) == ("shop@1.service.d/10.conf", 2)
-
-
-def test_drop_ins_of_instances_wait_until_every_machine_reads_them() -> None:
-    with pytest.raises(UnitFileError, match=r"\(m2\) would ignore the drop-ins of its instances"):
-        readings.to_store("shop@.service", of_instance("[Service]\nUser=shop\n")[0], ["m2"])
 
 
 def test_an_operator_gives_no_more_than_can_be_compared_in_one_turn() -> None:

@@ -137,7 +137,7 @@ def compared_words(monkeypatch: pytest.MonkeyPatch) -> None:
 def handle(unit: str, text: str) -> None:
     """What ``verify``, ``submit``, ``plan``, ``destroy`` and the scheduler do with one file."""
     parser.check(unit, text)
-    stored = readings.to_store(unit, text)[0]
+    stored = readings.to_store(unit, text)
     diff.lines(text, "#\n" + text)
     if unit.endswith(".timer"):
         return

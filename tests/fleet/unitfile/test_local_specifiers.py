@@ -39,5 +39,5 @@ def test_a_unit_that_0_2_0_stored_has_the_same_rights_on_every_machine() -> None
 
 
 def test_a_submitted_file_gets_the_real_architecture() -> None:
-    stored, _ = readings.to_store("a.service", "[Service]\nExecStart=/opt/%a/serve\n")
+    stored = readings.to_store("a.service", "[Service]\nExecStart=/opt/%a/serve\n")
     assert parser.load("a.service", stored, ARM)[0].exec_start[0].words == ("/opt/arm64/serve",)

@@ -17,7 +17,7 @@ ANNOUNCE = SERVICE + "[X-Argosy]\nPort=http\nAnnounce=/services/%a\n"
 @pytest.mark.parametrize("text", [USER, VARIABLES, ANNOUNCE], ids=["user", "variables", "announce"])
 def test_it_is_accepted_with_a_warning(text: str) -> None:
     assert "read as in Argosy 0.2.0" in parser.check("a.service", text)[0]
-    assert readings.candidates("a.service", text) == [text]
+    assert readings.to_store("a.service", text) == text
 
 
 def test_it_keeps_its_meaning() -> None:
@@ -29,7 +29,7 @@ def test_its_image_is_pinned_like_any_other() -> None:
     """Otherwise machines would ask a registry for the tag of a pushed image."""
     file, pin = UnitFile("a.service", USER), f"{CLUSTER}/app@sha256:{'a' * 64}"
     text, _ = with_pins(file, named_images(file), lambda _: pin).merged()
-    assert parser.load("a.service", readings.to_store("a.service", text)[0])[0].container.image == pin
+    assert parser.load("a.service", readings.to_store("a.service", text))[0].container.image == pin
 
 
 def test_an_ignored_user_is_not_unprivileged() -> None:

@@ -14,7 +14,6 @@ import pytest
 from fleet.records import TimerRecord
 from fleet.unitfile import dialect, execution, ignored, keys, native, parser, readings, timer
 from fleet.unitfile.spec import DIRECTORY_ROOTS, UnitSpec
-from fleet.unitfile.syntax import UnitFileError
 from fleet.unitfile.values import LIMITS
 
 SYSTEMD = Path("/lib/systemd/systemd")
@@ -311,15 +310,13 @@ def test_specifiers(specifiers: str, value: str) -> None:
         ("a.timer", "[Timer]\nOnActiveSec=1\nPersistent=yes\n"),
     ],
 )
-def test_a_file_that_the_previous_release_refuses_is_not_stored_beside_it(unit: str, text: str) -> None:
-    assert readings.to_store(unit, text) == (dialect.marked(text), [])
-    with pytest.raises(UnitFileError, match=r"\(m2\) cannot read this file.*finish the upgrade first"):
-        readings.to_store(unit, text, ["m2"])
+def test_a_file_that_0_2_0_refused_is_marked(unit: str, text: str) -> None:
+    assert readings.to_store(unit, text) == dialect.marked(text)
 
 
-def test_a_file_that_the_previous_release_reads_is_stored_beside_it() -> None:
+def test_a_file_that_0_2_0_read_alike_is_not_marked() -> None:
     text = f"{SERVICE}MemoryMax=512M\nRestartSec=0.5\nRuntimeDirectory=a.d/b\nEnvironment=A=%%d\nCPUQuota=20%\n"
-    assert readings.to_store("a.service", text, ["m2"]) == (text, [])
+    assert readings.to_store("a.service", text) == text
 
 
 @pytest.mark.parametrize(("access", "of_a_step"), [("main", "none"), ("exec", "exec"), ("all", "all")])

@@ -30,10 +30,10 @@ def test_a_repository_with_special_characters_is_refused(repository: str) -> Non
 
 
 @pytest.mark.parametrize("volume", ["data", "/var/lib/data"])
-def test_the_units_of_a_backup_mean_the_same_to_earlier_machines(volume: str) -> None:
+def test_the_units_of_a_backup_mean_the_same_in_both_dialects(volume: str) -> None:
     backup = Backup(volume, "/var/lib/data", "/srv/backups")
     for unit, text in (("b.service", backup.unit()), ("b.timer", backup.timer("daily"))):
-        assert readings.to_store(unit, text, ["m2"]) == (text, [])
+        assert readings.to_store(unit, text) == text
 
 
 def test_a_relocated_backup_keeps_its_dialect() -> None:

@@ -71,7 +71,7 @@ def test_an_edited_copy_is_hidden_but_a_mounted_share_is_not(tmp_path: Path, mon
     assert contents.compare(new, old).hidden_files == ("/opt/picture",)
 
 
-@pytest.mark.parametrize(("argosy", "reason"), [("", "does not state"), ("0.6.0", "needs 0.7.0 or newer")])
+@pytest.mark.parametrize(("argosy", "reason"), [("", "does not state"), ("0.6.0", "nothing older than 0.7.0")])
 def test_no_flag_returns_to_a_version_that_may_not_open_the_store(argosy: str, reason: str) -> None:
     compared = SlotComparison(Programs("0.8.0"), Programs(argosy))
     [objection] = rollbacks.objections(compared, is_member=False, is_forced=True)

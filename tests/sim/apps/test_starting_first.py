@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-from unittest.mock import Mock
-
 import pytest
 
-from cli.provision import upgrade
-from cli.session import ClientSession
+from fleet.records import UNITS, UnitRecord, key_of
 from fleet.workloads import HealthChanged
 
 from .visited import CHECK, NOTHING, ROUTE, START_S, UNIT, Visited, site
@@ -69,7 +65,8 @@ def test_a_failed_release_checks_the_container_that_it_returns_to(site: Visited)
     output = site.release("vandal", 1)
     assert "the old release 1 fails too" in output
     site.world.run(10)
-    assert site.yard.ask("unit.overlaps", {})["on_trial"] == [], "a downgrade would wait forever"
+    live = site.yard.fleet.leader().host.raft.view.store.live
+    assert UnitRecord.load(live[key_of(UNITS, UNIT)].value).previous is None, "the overlap has not ended"
 
 
 @alone
@@ -240,23 +237,6 @@ def test_an_older_application_stops_first_until_a_person_decides(site: Visited, 
     site.release("4")
     assert site.visits() == ["3", "4"]
     assert command not in site.yard.run("doctor").output
-
-
-@alone
-def test_a_downgrade_waits_for_an_overlap_and_names_what_it_restarts(site: Visited, monkeypatch) -> None:
-    site.begin()
-    site.set_version("2")
-    site.run(0, "deploy", "--no-block")
-    site.yard.wait(lambda: len(site.alive()) == 2)
-    monkeypatch.setattr(upgrade.time, "sleep", site.world.run)
-    installed = Mock(machine="m1", version="0.9.0", load_s=0, is_compiled=False, free_bytes=2**40)
-    member = upgrade.Member(Mock(), installed, Path("p"), "0.8.0", is_current=False)
-    member.trial.begin.side_effect = InterruptedError
-    steps = upgrade.Upgrade(ClientSession(timeout=1.0), print)
-    assert any(UNIT in risk for risk in steps.risks([member]))
-    with pytest.raises(InterruptedError):
-        steps.run(member)
-    assert site.yard.ask("unit.overlaps", {})["on_trial"] == [] and site.visits() == ["1", "2"]
 
 
 #: The seconds after the new container's start: before it works, while visitors switch, and while the old one stops.

@@ -54,7 +54,7 @@ class Site(VolumeSite):
         """As 0.4.0 stores a file."""
         self.deploy(content)
         stored = UnitRecord.load(self.live[key_of(UNITS, "db.service")].value).content
-        earlier = new_record(readings.to_store("db.service", unmarked(stored))[0])
+        earlier = new_record(readings.to_store("db.service", unmarked(stored)))
         self.store(key_of(UNITS, "db.service"), replace(earlier, desired=Desired.LAUNCHED))
         self.world.run(5)
         return self.where("db")

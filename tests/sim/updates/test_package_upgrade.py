@@ -24,6 +24,9 @@ from cli.session import ClientSession
 from fleet.storage.daemons import STORAGE_UNITS
 
 from ..shell import SERVICE, Shell, open_shell
+from .new_key import new_key
+
+__all__ = ["new_key"]
 
 
 class Machines:
@@ -48,7 +51,7 @@ class Machines:
         trial = create_autospec(Trial, instance=True)
         trial.destination, trial.await_change.side_effect, trial.log.return_value = name, states(), ""
         trial.progress.return_value = Progress(False, "", "")
-        trial.inspect.return_value = Installation(name, "0.3.0", "", "amd64", 2**31, True)
+        trial.inspect.return_value = Installation(name, "0.11.0", "", "amd64", 2**31, True)
         return trial
 
     def holders(self) -> list[str]:
@@ -69,7 +72,7 @@ class Machines:
 @pytest.fixture
 def machines(monkeypatch: pytest.MonkeyPatch) -> Iterator[Machines]:
     monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
-    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.4.0", "amd64", "b"))
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.12.0", "amd64", "b"))
     with open_shell(3, agents=1) as shell:
         shell.world.run(2)
         yield Machines(shell)
@@ -81,44 +84,19 @@ def test_the_leader_is_the_last_voter_and_an_interrupted_upgrade_continues(machi
     assert machines.kept[2:] == [machines.shell.fleet.leader().name, "a1"] and not machines.holders()
 
 
-def test_downgrades_are_recognised_and_listed_by_their_numbers(machines: Machines, monkeypatch) -> None:
-    def downgrades(version: str) -> list[str]:
-        monkeypatch.setattr(upgrade, "describe", lambda _: Description(version, "amd64", "b"))
-        steps, members = machines.inspect()
-        return [risk.partition(" is a")[0] for risk in steps.risks(members) if "is a downgrade" in risk]
-
-    machines.change("m1", version="0.10.0")
-    machines.change("m2", version="0.9.0")
-    assert downgrades("0.10.0") == []
-    assert downgrades("0.9.0") == ["0.10.0 to 0.9.0"]
-    assert downgrades("0.8.0") == ["0.9.0 to 0.8.0", "0.10.0 to 0.8.0"]
-
-
-def test_a_downgrade_names_the_units_that_the_earlier_version_cannot_read(machines: Machines, monkeypatch, tmp_path):
-    for name, keys in {"bare": "traefik/ read", "prefix": "/a read prefix", "plain": "/a/ read"}.items():
-        file = tmp_path / f"{name}.service"
-        file.write_text(f"{SERVICE}\n[X-Argosy]\nKeys={keys}\n")
-        machines.shell.ok("unit", "submit", file)
-    machines.change("m1", version="0.11.0")
-    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.10.0", "amd64", "b"))
-    steps, members = machines.inspect()
-    named = "0.10.0 cannot read Keys= in bare.service, Keys= in prefix.service; deploy them without those settings"
-    assert any(named in risk for risk in steps.risks(members))
-
-
 @pytest.mark.parametrize("failing", ["named", "harmless"])
 def test_a_forced_downgrade_lists_its_harms_and_rolls_back_only_for_others(
-    machines: Machines, monkeypatch: pytest.MonkeyPatch, failing: str
+    machines: Machines, monkeypatch: pytest.MonkeyPatch, new_key: None, failing: str
 ) -> None:
     shell = machines.shell
-    for name, more in {"named": "[X-Argosy]\nKeys=jobs/ read\n", "harmless": ""}.items():
+    for name, more in {"named": "[X-Argosy]\nPreferSite=no\n", "harmless": ""}.items():
         content = f"{SERVICE}\n[X-Fleet]\nMachineID=a1\n{more}"
         shell.ask("unit.submit", {"files": [{"name": f"{name}.service", "content": content}]})
         shell.ask("unit.start", {"units": [name], "no_block": True})
     shell.world.run(3)
-    machines.change("a1", version="0.11.0")
+    machines.change("a1", version="0.12.0")
     machines.on_trial = lambda _: shell.fleet.machines[-1].place.shims[f"{failing}.service"].end(0, status=1)
-    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.10.0", "amd64", "b"))
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.11.0", "amd64", "b"))
     monkeypatch.setattr(command, "Remote", nullcontext)
     monkeypatch.setattr(command, "_reach", lambda destination: machines.trials[destination])
     monkeypatch.setattr(command, "_save", lambda *_: "saved")
@@ -254,7 +232,7 @@ class Agents(Machines):
 @pytest.fixture
 def agents(monkeypatch: pytest.MonkeyPatch) -> Iterator[Agents]:
     monkeypatch.setattr(upgrade, "CHECK_S", 0.0)
-    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.4.0", "amd64", "b"))
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.12.0", "amd64", "b"))
     with open_shell(1, agents=4) as shell, monkeypatch.context() as patch:  # It is undone before the shell's own.
         shell.world.run(2)
         yield Agents(shell, patch)
@@ -333,7 +311,7 @@ def test_a_lost_machine_is_skipped_on_request_and_keeps_new_values_off(
 ) -> None:
     shell = machines.shell
     lost = shell.fleet.machines[-1]
-    shell.fleet._about["a1"] = {"trial_from": "0.7.0"}
+    shell.fleet._about["a1"] = {"trial_from": "0.10.0"}
     lost.crash()
     lost.start()
     shell.world.run(8)
@@ -350,14 +328,45 @@ def test_a_lost_machine_is_skipped_on_request_and_keeps_new_values_off(
 
     refused = shell.run(*words)
     assert refused.exit_code == 1 and "--skip-lost" in refused.output and not machines.kept
-    with monkeypatch.context() as later:
-        later.setattr(upgrade, "describe", lambda _: Description("0.9.0", "amd64", "b"))
-        machines.change("m1", version="0.8.0")
-        assert "a1 still has 0.7.0" in shell.run(*words, "--skip-lost").output and not machines.kept
-        machines.change("m1", version="0.3.0")
-
-    assert json.loads(shell.run(*words, "--skip-lost").stdout)["skipped"] == ["a1"]
+    assert "a1 still has 0.10.0" in shell.run(*words, "--skip-lost").output and not machines.kept
+    assert json.loads(shell.run(*words, "--skip-lost", "--force").stdout)["skipped"] == ["a1"]
     assert sorted(machines.kept) == ["m1", "m2", "m3"]
-    file = {"name": "web@.service", "content": f"{SERVICE}[X-Argosy]\nMaxUnavailable=10%\n"}
-    with pytest.raises(Exception, match=r"needs Argosy 0\.8\.0 on every machine; upgrade a1"):
-        shell.ask("unit.submit", {"files": [file]})
+
+
+@pytest.mark.parametrize(
+    ("installed", "wanted", "step"),
+    [
+        ("0.10.0", "0.12.0", r"with m1 \(0.10.0\); first upgrade to 0.11.0"),
+        ("0.12.0", "0.10.0", "nothing older than 0.11.0"),
+        ("0.12.0", "0.14.0", "first upgrade to 0.13.0"),
+    ],
+)
+def test_a_larger_gap_is_refused_before_any_change(machines: Machines, monkeypatch, installed, wanted, step) -> None:
+    for name in machines.trials:
+        machines.change(name, version=installed if name == "m1" else "0.12.0")
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description(wanted, "amd64", "b"))
+    with pytest.raises(AddError, match=step):
+        machines.upgrade()
+    assert not any(trial.copy.called for trial in machines.trials.values())
+
+
+def test_a_machine_is_not_upgraded_beside_one_that_is_two_versions_behind(machines: Machines) -> None:
+    behind = machines.shell.fleet.machines[-1]
+    machines.shell.fleet._about["a1"] = {"trial_from": "0.10.0"}
+    behind.crash()
+    behind.start()
+    machines.shell.world.run(8)
+    with pytest.raises(AddError, match=r"with a1 \(0.10.0\)"):
+        machines.upgrade("m1")
+    assert not machines.trials["m1"].copy.called
+
+
+def test_stopped_hosts_take_any_version_unless_others_still_run(machines: Machines, monkeypatch) -> None:
+    monkeypatch.setattr(upgrade, "describe", lambda _: Description("0.15.0", "amd64", "b"))
+    for name in machines.trials:
+        machines.change(name, holds_lease=False)
+    with pytest.raises(AddError, match="stop all hosts"):
+        machines.upgrade("m1")
+    assert not machines.trials["m1"].copy.called
+    machines.upgrade()
+    assert all(trial.install_unguarded.called for trial in machines.trials.values())

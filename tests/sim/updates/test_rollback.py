@@ -5,21 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
-from actors.operator._state import _downgrade_harms
-from actors.replica.messages import Propose
-from brain import commands
-from fleet.apps.clones.records import PREVIEWS, PreviewSettings
-from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, SubnetRecord
-from fleet.records import key_of
-from fleet.version import NAMED_MAX
 from kernel.sim import Faults, World
 
 from ..shell import in_front_of
 from .estate import WEB, Estate
+from .new_key import new_key
+
+__all__ = ["new_key"]
 
 NEWER_UNIT = {"name": "near.service", "content": "[Service]\nExecStart=/bin/serve\n[X-Argosy]\nPreferSite=no\n"}
 
@@ -125,8 +120,8 @@ def test_a_previous_system_that_fails_its_trial_is_left_again(updated, monkeypat
     assert "version 1.0 in its other slot did not work" in site.roll_back("m1 --force", 1)
 
 
-def test_it_waits_for_the_lock_can_be_canceled_and_checks_again_before_the_reboot(updated) -> None:
-    site = updated(argosy="0.7.0")
+def test_it_waits_for_the_lock_can_be_canceled_and_checks_again_before_the_reboot(updated, new_key) -> None:
+    site = updated(argosy="0.11.0")
     with in_front_of(site.fleet) as shell:
         shell.ok("lock", "set-max", "0")
         site.roll_back("m1")
@@ -136,68 +131,11 @@ def test_it_waits_for_the_lock_can_be_canceled_and_checks_again_before_the_reboo
         site.roll_back("m1")
         site.ask("unit.submit", files=[NEWER_UNIT])
         shell.ok("lock", "set-max", "1")
-    site.await_failure("Argosy 0.7.0, which cannot read PreferSite= in near.service")
+    site.await_failure("Argosy 0.11.0, which cannot read PreferSite= in near.service")
     assert "cannot read PreferSite=" in site.roll_back("m1 --force", 1)
     site.do("unit.destroy", "near")
     site.roll_back("m1")
     site.await_version("1.0")
-
-
-def test_it_names_the_containers_that_the_previous_system_would_not_reach(updated) -> None:
-    site = updated(argosy="0.10.0")
-    records = {
-        key_of(SUBNETS, "m1"): SubnetRecord("10.128.0.0/24", further=("10.159.255.0/24",)),
-        key_of(MEMBERS, "shop", "m1", "near.service"): MemberRecord("10.128.0.2"),
-        key_of(MEMBERS, "shop", "m1", "far.service"): MemberRecord("10.159.255.2"),
-    }
-    for key, record in records.items():
-        site.fleet.leader().host.raft.ask(Propose(commands.put(key, record.dump()), 5.0), block=False)
-    site.world.run(1)
-    refusal = site.roll_back("m1", 1)
-    assert "further subnets" in refusal and "far.service" in refusal and "near.service" not in refusal
-    site.roll_back("m1 --force")
-    site.await_version("1.0")
-
-
-def test_it_names_the_containers_that_would_lose_the_members_and_a_standby_that_would_vote(updated) -> None:
-    site = updated(argosy="0.10.0", size=2)
-    site.run_containers(db=f"{WEB}[X-Argosy]\nKeys=/service/ write\n", web=WEB)
-    site.ask("cluster.voters", demote="m2")
-    site.wait(lambda: site.ask("cluster.voters")["standby"] == ["m2"])
-    refusal = site.roll_back("m1", 1)
-    assert "Patroni" in refusal and "db.service" in refusal and "web.service" not in refusal
-    assert "gives the standby m2 a vote" in refusal
-    site.ask("cluster.voters", size=1)
-    assert "standby" not in site.roll_back("m1", 1)
-    site.roll_back("m1 --force")
-
-
-def test_it_names_scheduled_containers_previews_and_every_unreadable_service(updated) -> None:
-    site = updated(argosy="0.10.0", size=2)
-    files = {f"s{number}.container": f"{WEB}[X-Argosy]\nKeys=jobs/ read\n" for number in range(3 * NAMED_MAX)}
-    files["report.container"] = f"{WEB}[X-Argosy]\nKeys=/config/ read\n"
-    files["report.timer"] = "[Timer]\nOnCalendar=daily\n"
-    site.ask("unit.submit", files=[{"name": name, "content": content} for name, content in files.items()])
-    site.ask("unit.start", units=["report.timer"], no_block=True)
-    settings = PreviewSettings("web=*.example.net,allow=10.0.0.0/8,hold=1min")
-    site.fleet.leader().host.raft.ask(
-        Propose(commands.put(key_of(PREVIEWS, "blog"), settings.dump()), 5.0), block=False
-    )
-    site.world.run(3)
-    refusal = site.roll_back("--all", 1)
-    assert "the members: report.service;" in refusal and "hold for blog" in refusal
-    assert refusal.count("Keys= in s") == 3 * NAMED_MAX
-
-
-def test_it_names_an_unfinished_restore_in_place(updated, monkeypatch) -> None:
-    site = updated(argosy="0.10.0")
-    kinds = {"emptied": (True, False), "restored": (True, True), "beside": (False, False)}
-    operations = [
-        Mock(volumes=(volume,), empties=empties, phase=Mock(is_over=is_over))
-        for volume, (empties, is_over) in kinds.items()
-    ]
-    monkeypatch.setattr(_downgrade_harms, "inventory", Mock(volume_operations=lambda _: operations))
-    assert "these volumes are restored: emptied;" in site.roll_back("m1", 1)
 
 
 def test_it_is_given_up_if_the_services_do_not_work_elsewhere(updated, monkeypatch) -> None:
@@ -233,3 +171,22 @@ def test_a_refusal_names_its_reason_and_changes_nothing(updated, tmp_path: Path)
     site.wait(lambda: site.publisher.versions()["a1"] == "1.0", 60)
     site.wait(lambda: site.row("a1")["state"] == "trial")
     assert "already changing its system" in site.roll_back("a1 --cancel", 1)
+
+
+def test_no_flag_returns_a_machine_across_more_than_one_version(updated) -> None:
+    site = updated(argosy="0.10.0")
+    assert "Argosy 0.10.0 cannot share a cluster with" in site.roll_back("m1 --force", 1)
+    assert not site.publisher.ports["m1"].record().rollback
+
+
+@pytest.mark.parametrize("judge", ["hosts", "client"])
+def test_a_rollout_across_more_than_one_version_is_refused(updated, monkeypatch, judge: str) -> None:
+    site = updated()
+    site.publisher.publish("3.0", 3, argosy="0.14.0", states_argosy=True)
+    if judge == "client":  # Hosts of 0.11.0 accept any release.
+        monkeypatch.setattr("cli.commands._release_versions.VERSION", "0.13.0")
+        monkeypatch.setattr("actors.operator.commands.system.release_versions.running_versions", lambda _: {})
+    with in_front_of(site.fleet) as shell:
+        refused = shell.run("release", "rollout", "3.0")
+    assert refused.exit_code == 1 and "first upgrade to 0.13.0" in refused.output
+    assert site.ask("release.status")["rollout"]["version"] == "2.0"

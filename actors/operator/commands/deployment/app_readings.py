@@ -2,27 +2,24 @@
 
 from __future__ import annotations
 
-import re
-
+from fleet import window
 from fleet.apps.clones.records import CLONES
 from fleet.apps.deployed import Deployed, is_confined
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
-from fleet.version import STARTS_FIRST, UNNAMED, is_older
+from fleet.version import VERSION
+from kernel.errors import Failed
 
 from ....pace import Pace
 from ..._state.app_records import catch_up, contents
 from ...call import Call
 from ...verbs.app import AppArguments, DeployedArguments
 
-#: The lines that 0.8.0 adds to an unchanged project.  Older clients parse the live files, and would fail on them.
-_LINES_OF_0_8 = re.compile(r"^(?:PrivateKey|CopySecret)=.*\n", re.MULTILINE)
-#: The order in the file of a service without replicas, which clients before 0.9.0 refuse.
-_START_FIRST = re.compile(r"^(Update=.*order )start-first", re.MULTILINE)
-
 
 async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     """The live release; None if there is none."""
+    if isinstance(args, DeployedArguments) and (refusal := window.refusal_of_client(args.client_version, VERSION)):
+        raise Failed(refusal)
     await catch_up(call, args.name)
     record = call.fleet.find(AppRecord, APPS, args.name)
     if record is None or not record.current:
@@ -33,11 +30,6 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     for unit in texts if call.keeps_rights else ():
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))
-    client_version = args.client_version if isinstance(args, DeployedArguments) else ""
-    if is_older(client_version or UNNAMED, STARTS_FIRST):
-        texts |= {unit: _START_FIRST.sub(r"\1stop-first", text) for unit, text in texts.items() if "@" not in unit}
-    if not client_version:
-        texts = {unit: _LINES_OF_0_8.sub("", text) for unit, text in texts.items()}
     has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
     # The options of a clone's release would deploy its source.
     invocation = None if key_of(CLONES, args.name) in call.fleet.items(CLONES) else record.invocation

@@ -25,7 +25,7 @@ async def refuse_other_ceph(call: Call, channel: Channel, sequence: int) -> None
     if not members:
         return
     signed = channel.releases[sequence].signed
-    if reason := ceph_change.refusal(signed["version"], await _manifest(call, signed["manifest"]), members):
+    if reason := ceph_change.refusal(signed["version"], await find_manifest(call, signed["manifest"]), members):
         raise Failed(reason)
 
 
@@ -48,7 +48,7 @@ async def _present_versions(call: Call, channel: str, sequence: int) -> dict[str
     return versions
 
 
-async def _manifest(call: Call, name: str) -> bytes | None:
+async def find_manifest(call: Call, name: str) -> bytes | None:
     """Until the rollout, only the host through which a release was published has its manifest."""
     hosts = [machine for machine, record in call.fleet.machines().items() if record.role != "agent"]
     for machine in dict.fromkeys([call.host.machine, *filter(call.fleet.is_alive, hosts)]):

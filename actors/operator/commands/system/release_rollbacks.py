@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import msgspec
 
+from fleet import window
 from fleet.records import UPDATES, UpdateStatus
 from fleet.updates._newer_settings import LISTED_MAX
-from fleet.version import NAMED_MAX, sort_key
+from fleet.version import NAMED_MAX
 from kernel.boot_record import Rollback
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....update.mirror import updates_of
 from ....update.previous_system import examine_previous, unreadable_records
-from ..._state._downgrade_harms import harms_of
 from ...call import Call
 from ...verbs.release import (
     ORDER_ROLLBACK_HERE,
@@ -27,6 +27,7 @@ from ...verbs.release import (
 )
 from .release_chunks import slots_of
 from .release_rollouts import halt
+from .release_versions import running_versions
 from .releases import read_channel
 from .update_policy import change_boot_record
 
@@ -79,7 +80,7 @@ async def _check(call: Call, machines: list[str], is_forced: bool) -> dict[str, 
     alive = list(filter(call.fleet.is_alive, machines))
     answers = await call.on_all([(machine, PREVIOUS_SYSTEM_HERE(force=is_forced)) for machine in alive], _ANSWER_S)
     versions = {}
-    returning: dict[str, str] = {}  # For each version of Argosy, the first machine that returns to it.
+    checked = set[str]()  # the versions of Argosy
     for machine, answer in zip(alive, answers, strict=True):
         if isinstance(answer, Exception):
             problems.append((machine, f"it could not be examined: {answer}"))
@@ -87,14 +88,12 @@ async def _check(call: Call, machines: list[str], is_forced: bool) -> dict[str, 
         previous = msgspec.convert(answer, PreviousSystem)
         problems += [(machine, reason) for reason in previous.objections]
         versions[machine] = previous.version
-        if previous.argosy and previous.argosy not in returning:
-            returning[previous.argosy] = machine
+        if previous.argosy and previous.argosy not in checked:
+            checked.add(previous.argosy)
+            if gap := window.refusal_to_install(previous.argosy, running_versions(call)):
+                problems.append((machine, gap))
             unreadable = await unreadable_records(call.actor, previous.argosy, LISTED_MAX)
             problems += [(machine, reason) for reason in unreadable]
-    if returning and not is_forced:
-        oldest = min(returning, key=sort_key)
-        risks = [f"its previous system {harm}; accept that with --force" async for harm in harms_of(call, oldest)]
-        problems[:0] = [(returning[oldest], risk) for risk in risks]
     if problems:
         raise _refusal(call, "no machine is rolled back", problems)
     return versions

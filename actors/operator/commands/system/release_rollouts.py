@@ -19,6 +19,7 @@ from ....update.mirror import updates_of
 from ...call import Call, plain
 from ...verbs.release import ChannelArguments, ReleaseRolloutArguments, StateArguments
 from .release_ceph import refuse_other_ceph
+from .release_versions import refuse_other_argosy
 from .releases import Channel, read_channel
 
 #: The most machines after the canaries whose order is stored.
@@ -38,6 +39,7 @@ async def roll_out(call: Call, args: ReleaseRolloutArguments) -> dict[str, Any]:
     sequence = max(named)
     if call.wall() >= channel.releases[sequence].signed["expires"]:
         raise Failed(f"version {args.version} expired: no machine would install it")
+    await refuse_other_argosy(call, channel, sequence)
     if not args.upgrade_ceph:
         await refuse_other_ceph(call, channel, sequence)
     elif plan.failures_max > 1:

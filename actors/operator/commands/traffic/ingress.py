@@ -118,7 +118,7 @@ async def note_holdings(call: Call, rows: list[ProxyRow]) -> None:
 
 
 def _launched(unit: str, text: str, item: Item | None) -> Record:
-    content, _ = readings.to_store(unit, text)
+    content = readings.to_store(unit, text)
     record = new_record(content) if item is None else unit_record(item.value)
     return replace(record, content=content, hash=parser.content_hash(content), desired=Desired.LAUNCHED)
 

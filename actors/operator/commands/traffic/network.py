@@ -32,7 +32,6 @@ from kernel.problems import PROBLEM_CHARS_MAX
 
 from ....network.overlay import PROBLEM
 from ....replica.messages import TIMED_OUT, ReplicaError
-from ..._state._further_subnets import units_in_further_subnets
 from ..._state.volumes import own_storage
 from ...arguments import Arguments
 from ...call import Call
@@ -112,11 +111,6 @@ def _row(
         detail=detail,
         further_subnets=list(own.further),
     )
-
-
-async def further_units(call: Call, _: Arguments) -> list[str]:
-    """Return the units whose containers are in further subnets."""
-    return await units_in_further_subnets(call)
 
 
 async def enable(call: Call, args: EnableArguments) -> list[NetworkRow]:

@@ -8,11 +8,10 @@ from brain import commands
 from brain.commands import Compare, Operation
 from fleet.conflicts import Kind, Request
 from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.records import UNITS, Desired, UnitRecord, key_of, name_in
+from fleet.records import key_of
 from fleet.unitfile import names
 from kernel.errors import BadRequest, Failed, Missing
 
-from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits
 from ....update.previous_system import newer_settings
@@ -22,11 +21,10 @@ from ..._changes.storage_guards import refuse_storage_units
 from ..._start_order import Replacement, choose
 from ..._state.app_records import unit_states
 from ..._state.units import is_timer, unit_names
-from ...arguments import PAGE_MAX, Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.rows import UnitRow
-from ...verbs.unit import ChangeArguments, Overlaps, VersionArguments
+from ...verbs.unit import ChangeArguments, VersionArguments
 from .explanations import in_short
 from .listings import rows_in_turns
 
@@ -61,20 +59,6 @@ async def restart_rolling(
         if records := _records(fleet, groups):
             raise ReplicaError(TIMED_OUT, await _why_not(call, records[0]))
     return await rows_in_turns(call, (unit for units in groups.values() for unit in units if fleet.unit(unit)))
-
-
-async def list_overlaps(call: Call, _: Arguments) -> Overlaps:
-    """Return the units that a downgrade to a version without overlaps would interrupt."""
-    found = Overlaps([], [])
-    pace = Pace(call.actor)
-    for key, item in list(call.fleet.items(UNITS).items()):
-        await pace.count()
-        record = UnitRecord.load(item.value)
-        if record.previous is not None and len(found.on_trial) < PAGE_MAX:
-            found.on_trial.append(name_in(UNITS, key))
-        if record.side and record.desired is Desired.LAUNCHED and len(found.on_other_side) < PAGE_MAX:
-            found.on_other_side.append(name_in(UNITS, key))
-    return found
 
 
 async def list_newer_settings(call: Call, args: VersionArguments) -> list[str]:

@@ -1,7 +1,6 @@
-"""Keeps a leader of 0.3.0 from running units with replicated volumes: it would give them empty local ones.
+"""Records each replicated volume among the local ones, as if it were on a machine that does not exist.
 
-That version reads only the records of local volumes.  To it, every replicated volume is on a machine that does not
-exist, and the home of a block volume is being moved there.  So it refuses all their units, whatever their files say.
+The marker of a shared volume lists its users.  So a cluster that is rebuilt lets them wait for their data.
 """
 
 from __future__ import annotations
@@ -28,7 +27,6 @@ def mark_volumes(turn: Pass) -> None:
         for machine, copy in list(known.copies(volume).items()):
             if copy.is_home != (kind == "block") and not copy.target:
                 view.assume_copy(volume, machine, replace(copy, is_home=kind == "block"))
-        # 0.3.0 would bind the volume of an unlisted user to the machine on which that runs.
         users = view.volume_users.get(volume, ()) if kind == "shared" else ()
         key = key_of(VOLUMES, STORAGE_ID, volume)
         if kind == "local":

@@ -1,0 +1,17 @@
+"""A key of unit files that the previous version does not know."""
+
+from __future__ import annotations
+
+import pytest
+
+from fleet.unitfile import first_versions
+from fleet.unitfile.since import since
+from fleet.version import VERSION
+
+
+@pytest.fixture
+def new_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Pretend that this version has added ``PreferSite=``."""
+    monkeypatch.setattr(
+        first_versions, "_declared", lambda: {("X-Argosy", "PreferSite"): [since(VERSION, "PreferSite")]}
+    )
