@@ -20,7 +20,7 @@ from typing import Any
 
 from fleet.version import VERSION, sort_key
 from fleet.window import python_of
-from kernel.atomic_file import write_atomically
+from kernel.atomic_file import sync_directory, write_atomically
 from kernel.boot_record import TRIES, BootRecord
 
 #: Exit status of a host process that asks to be restarted from the slot that the boot record names.
@@ -65,16 +65,7 @@ def save(folder: Path, record: BootRecord) -> None:
     path = _copies(folder)[record.seq % 2]
     data = json.dumps({"record": body, "sum": _sum(body)}).encode()
     write_atomically(path, data, mode=0o600, sync=True, temporary=path.with_suffix(".part"))
-    sync_folder(folder)
-
-
-def sync_folder(folder: Path) -> None:
-    """Make the entries of a directory durable."""
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
+    sync_directory(folder)
 
 
 def choose(folder: Path) -> tuple[str, BootRecord]:

@@ -22,6 +22,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
+from kernel.backoff import Backoff
 from kernel.guard_reports import GuardReport
 from kernel.host_port import join_host_port, split_host_port
 from metrics.sample import Sample
@@ -398,7 +399,7 @@ class _Peer:
             link.close()
 
     def _pause(self) -> float:
-        delay: float = min(RECONNECT_S_FIRST * 2 ** min(self.failures, 10), RECONNECT_S_LAST)
+        delay = Backoff(RECONNECT_S_FIRST, RECONNECT_S_LAST).after(self.failures)
         self.failures += 1
         return delay * (0.5 + self.net.draw(1000) / 1000)
 

@@ -15,6 +15,7 @@ from ..sizes import format_size
 from ..updates import drift
 from ..version import is_older
 from ..window import may_share
+from ..wording import counted
 from .broken_paths import REPAIR_LINK, REPAIR_LINK_OF_VOTERS
 from .equipment import NEW_MACHINE, NO_EQUIPMENT, OPEN_PORTS, Equipment
 from .machines import REGAIN_QUORUM, RESTART_HOST
@@ -62,12 +63,11 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
     ]
     causes += [f"{one} cannot reach {other}" for one, other in voters.broken_links]
     reason = f"{count - len(silent) - len(unable)} of {count} voters are working ({'; '.join(causes)})"
-    noun = "voter" if count == 1 else "voters"
     problem = Problem(
         check=Check.QUORUM,
         id="quorum-margin",
         summary="the cluster stops if one more voter fails",
-        reason=reason if causes else f"it has only {count} {noun}",
+        reason=reason if causes else f"it has only {counted(count, 'voter')}",
         remedy=f"{OPEN_PORTS}, and add machines until the cluster has three voters",
         fix=equipment.add_machines(FIRST_VOTERS - count - len(voters.standby)),
         details=argosy("cluster", "status"),

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from fleet.updates.release import CHUNK_BYTES, Entry, Extent, ReleaseError, digest
+from kernel.atomic_file import sync_directory
 
 from .. import boot
 from . import chunking
@@ -66,7 +67,7 @@ class Tree:
             self._write_entry(entry, fetch)
         folders = [self.root / entry.path for entry in entries if entry.kind == "dir"]
         for folder in (self.root, *folders, self.root.parent):
-            boot.sync_folder(folder)
+            sync_directory(folder)
 
     def _write_entry(self, entry: Entry, fetch: Fetch) -> None:
         path = self.root / entry.path

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from fleet.updates import release
 from fleet.updates.release import CHUNK_BYTES, Entry, Extent, ReleaseError
-from kernel.atomic_file import write_atomically
+from kernel.atomic_file import sync_directory, write_atomically
 from kernel.boot_record import BootRecord, SlotImage
 from kernel.ports import Image
 from kernel.slot_contents import SlotComparison
@@ -114,7 +114,7 @@ class Slots:
     def keep_trusted_keys(self, keys: bytes) -> None:
         """Replace the trusted keys, atomically and durably."""
         write_atomically(self.folder / "trust.json", keys, sync=True, temporary=self.folder / "trust.part")
-        boot.sync_folder(self.folder)
+        sync_directory(self.folder)
 
     def missing(self, manifest: str) -> list[str]:
         """Chunks that an image lacks on this machine; the manifest alone if that is not here."""

@@ -183,7 +183,8 @@ def test_a_slot_that_fails_verification_is_not_started(tmp_path: Path, monkeypat
     place = Slots(tmp_path / "home")
     first = offer(place, image(tmp_path, "1"), "1", 1)
     monkeypatch.setattr(
-        boot, "sync_folder", lambda folder: (folder / "big").write_bytes(b"lost") if (folder / "big").exists() else None
+        "runners.slots.backends.sync_directory",
+        lambda folder: (folder / "big").write_bytes(b"lost") if (folder / "big").exists() else None,
     )
     with pytest.raises(ReleaseError, match="reads back differently"):
         place.write(first)

@@ -26,6 +26,7 @@ from fleet.network.subnets import load_peer
 from fleet.reach.tunnels import GROUP_MAX
 from fleet.records import MachineRecord, key_of
 from fleet.troubles.broken_paths import broken_tunnels
+from fleet.wording import first_of
 from kernel.errors import BadRequest, Failed
 from kernel.host_port import host_of
 from kernel.problems import PROBLEM_CHARS_MAX
@@ -216,8 +217,7 @@ def _refuse(obstacles: Mapping[str, str]) -> None:
 
 
 def _some(names: list[str]) -> str:
-    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return ", ".join(names[:NAMED_MAX]) + more
+    return first_of(names, NAMED_MAX)
 
 
 async def survey_here(call: Call, args: SurveyArguments) -> Survey:

@@ -10,6 +10,7 @@ from fleet.conflicts import Kind, Request
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.records import key_of
 from fleet.unitfile import names
+from fleet.wording import first_of
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....replica.messages import TIMED_OUT, ReplicaError
@@ -164,5 +165,4 @@ def _last_exit(fleet: FleetMirror, unit: str) -> str:
 
 
 def _some(record: RestartRecord) -> str:
-    units = list(record.waiting)
-    return ", ".join(units[:5]) + (f" and {len(units) - 5} more" if len(units) > 5 else "") or "none"
+    return first_of(list(record.waiting), 5) or "none"
