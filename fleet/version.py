@@ -57,9 +57,6 @@ class Since:
         self.feature = feature
 
 
-OPERATES_VOLUMES = Feature("0.3.0", Scope.VOTERS_AND_CONCERNED, "moving, restoring or importing a volume")
-ASKS_IMAGES_FOR_PORTS = Feature("0.11.0", Scope.VOTERS, "a preview on the port that its image exposes")
-REPEATS_JOBS = Feature("0.11.0", Scope.VOTERS, "running an unchanged job for a service that starts empty")
 # The table of features: one constant for each, such as ``NAME = Feature("0.12.0", Scope.ALL, "what it does")``.
 # Empty it at each release, because the hosts that lack them can no longer be in the cluster.
 
