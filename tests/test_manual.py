@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from docs.generate_reference import OptionTables, anchor, descriptions, options_once, pages, prose, table
+from fleet.version import VERSION
 
 from .test_tidy import ROOT
 
@@ -158,7 +159,9 @@ def sections_of_versions(texts: dict[str, str]) -> list[tuple[str, str]]:
 
 def test_each_version_has_one_section_on_one_page() -> None:
     released = re.findall(r"^## (\d+\.\d+\.\d+)$", (ROOT / "CHANGELOG.md").read_text(), re.M)
-    titles = [title for new, old in pairwise(released) for title in (f"From {old} to {new}", f"Downgrading to {old}")]
+    versions = list(dict.fromkeys([VERSION, *released]))
+    titles = [f"From {old} to {new}" for new, old in pairwise(versions)]
+    titles.insert(1, f"Downgrading to {versions[1]}")  # No older version shares a cluster with this one.
     found = sections_of_versions({str(page.relative_to(ROOT)): without_blocks(page) for page in PAGES})
     assert titles and found == [("docs/guides/upgrading.md", title) for title in titles]
 
