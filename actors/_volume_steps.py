@@ -50,6 +50,8 @@ Action = Literal[
     "copy-snapshot",
     "stage-live",
     "stage-rest",
+    "hold",
+    "measure-freed",
     "read-through",
     "save",
     "empty",
@@ -126,15 +128,21 @@ def execute(volumes: Volumes, step: Step) -> Progress:
         case "fetch":
             assert step.repository is not None
             volumes.fetch(volume, operation, step.repository, step.snapshot)
+        case "hold":
+            assert step.repository is not None
+            volumes.hold(step.repository, step.snapshot)
+        case "measure-freed":
+            return Progress(size=volumes.freed_bytes(volume))
         case "read-through":
             assert step.repository is not None
             return Progress(size=volumes.read_through(volume, step.repository, step.snapshot))
         case "save":
             assert step.repository is not None
             try:
-                return Progress(snapshot=volumes.save(volume, step.repository, step.snapshot))
+                saved = volumes.save(volume, step.repository)
             except NotSaved as error:
                 return Progress(warning=str(error))
+            return Progress(snapshot=saved, size=volumes.snapshot_size(step.repository, saved) if saved else 0)
         case "empty":
             volumes.empty(volume, operation)
         case "duplicate":

@@ -208,14 +208,22 @@ class Volumes(Protocol):
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
         """Write a backup to the staging directory."""
 
+    def hold(self, repository: Repository, snapshot: str) -> None:
+        """Keep retention from deleting a backup for some days. Raise an error if it is gone, or may go."""
+        raise VolumeError("this host cannot restore in place")
+
+    def freed_bytes(self, volume: str) -> int:
+        """Return the room that deleting a volume's data is sure to free."""
+        return self.measure(volume)[0]
+
     def read_through(self, volume: str, repository: Repository, snapshot: str) -> int:
         """Read and verify all of a backup, and return the bytes that it would take on the volume's disk."""
         raise VolumeError("this host cannot restore in place")
 
-    def save(self, volume: str, repository: Repository, spared: str) -> str:
+    def save(self, volume: str, repository: Repository) -> str:
         """Back up an unused volume, and return the backup's id, or raise :class:`NotSaved`. An empty one gets none.
 
-        Such backups of the volume that have expired are deleted, except for ``spared``.
+        The backup is read back, and held. Earlier ones of this kind are deleted once they have expired.
         """
         raise VolumeError("this host cannot restore in place")
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from kernel.backups import Snapshot
 
-from . import catalog
+from . import catalog, holds
 from . import notes as backup_notes
 from . import volume_backups as backups
 from .policy import Policy
@@ -53,5 +53,7 @@ def expired(
                 found += backups.expired(owned, policy)
             else:
                 found += catalog.expired(group, catalog.application_of(series), policy, now, set(owned).__contains__)
+    held = holds.held(snapshots, now)
+    found = [one for one in found if one.id not in held]
     ids = {one.id for one in found}
     return found + backup_notes.obsolete([one for one in snapshots if one.id not in ids]) if found else []

@@ -44,6 +44,7 @@ class Fact(StrEnum):
     SAFE = "safe"  # live files were read, but none changed meanwhile
     DAMAGED = "damaged"
     WHOLE = "whole"
+    HELD = "held"  # see holds.py
 
 
 def fact_tags(snapshots: Iterable[Snapshot], fact: Fact) -> list[str]:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from collections.abc import Iterable, Sequence
 
+from .._url_passwords import without_password
 from ..records import VolumeOperation, VolumePhase
 from ..sizes import format_size
 
@@ -11,6 +14,7 @@ from ..sizes import format_size
 ADVICE = "; --in-place empties the volume first, and needs no room for a second copy"
 #: The note about data that is deleted without a backup.
 GIVEN_UP = "there is no way back to the former data: --no-keep gives it up"
+_WAY_BACK = "the former data is backed up, and '{}' brings it back"
 
 
 def is_about_room(problem: str) -> bool:
@@ -30,24 +34,32 @@ def promised_bytes(operations: Iterable[VolumeOperation], machine: str) -> int:
     return sum(other.growth for other in operations if other.target == machine and not other.phase.is_over)
 
 
-def lack_of_room(operation: VolumeOperation, present: int, free: int) -> str:
-    """Return why a backup would not fit once the ``present`` bytes are deleted, or an empty string if it would."""
-    available = max(0, free + present - operation.promised_bytes)
-    if operation.total_bytes <= available:
+def lack_of_room(operation: VolumeOperation, freed: int, free: int, way_back_bytes: int = 0) -> str:
+    """Return why the backup or the way back would not fit once ``freed`` bytes are deleted, or an empty string."""
+    available = max(0, free + freed - operation.promised_bytes)
+    if operation.total_bytes > available:
+        need = f"the backup needs {format_size(operation.total_bytes)}"
+    elif way_back_bytes > free + freed:
+        need = f"to come back, the present data would need {format_size(way_back_bytes)}"
+    else:
         return ""
     return (
-        f"on {operation.target_name}: the backup needs {format_size(operation.total_bytes)}, and only "
-        f"{format_size(available)} would be free without the present data; make room, for example with "
-        "'argosy image prune' or 'argosy volume snapshots VOLUME --delete NAME'"
+        f"on {operation.target_name}: {need}, and only {format_size(available)} would be free without the present "
+        "data; make room, for example with 'argosy image prune' or 'argosy volume snapshots VOLUME --delete NAME'"
     )
 
 
-def way_back(volume: str, snapshot: str) -> str:
+def way_back(operation: VolumeOperation, snapshot: str) -> str:
     """Return the note about the backup of the data that is about to be deleted. An empty volume has no ``snapshot``."""
     if not snapshot:
         return "the volume is empty, so there is no former data to back up"
-    command = f"argosy volume restore {volume} REPOSITORY --snapshot {snapshot[:8]} --in-place"
-    return f"the former data is backed up, and '{command}' brings it back"
+    words = [operation.volume, without_password(operation.repository), "--snapshot", snapshot[:8], "--in-place"]
+    return _WAY_BACK.format(shlex.join(["argosy", "volume", "restore", *words]).replace("'", '"'))
+
+
+def undo_command(notes: Iterable[str]) -> str:
+    """Return the command in the note of :func:`way_back`, or an empty string if an operation has no such note."""
+    return next((found[1] for note in notes if (found := re.fullmatch(_WAY_BACK.format("(.*)"), note))), "")
 
 
 def about_failed_backup(problem: str) -> str:

@@ -5,67 +5,65 @@
 
 from __future__ import annotations
 
+import os
+import stat
 import tarfile
-from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager
+from collections.abc import Iterator, Mapping
 from datetime import datetime
-
-import msgspec
 
 from kernel.ports import VolumeError
 
-from ..restic.process import Call
+from ..restic.reads import Node, NotInBackup, Read, Reader, listed_path
 
-#: Runs a command of restic that only reads, given its name and arguments.
-Reading = Callable[..., AbstractContextManager[Call]]
-_LISTING_BYTES = 64 * 1024
-
-
-class _Node(msgspec.Struct):
-    """A line of ``restic ls --json``.  The first line describes the snapshot, and has no path."""
-
-    path: str = ""
-    type: str = ""
-    size: int = 0
-    mode: int = 0
-    uid: int = 0
-    gid: int = 0
-    mtime: str = ""
+#: The positions of these bits in Go's ``fs.FileMode``.
+_GO_BITS = {23: stat.S_ISUID, 22: stat.S_ISGID, 20: stat.S_ISVTX}
+_PART_BYTES = 64 * 1024
 
 
-def archive(reading: Reading, snapshot: str, path: str, piece_bytes: int) -> Generator[bytes]:
-    """Yield the archive in pieces, none of which is empty.  Raises :class:`VolumeError`."""
-    node = _Node(path, "dir", mode=0o700) if path == "/" else _find(reading, snapshot, path)
-    if node.type not in ("file", "dir"):
-        raise VolumeError(f"{path} is a {node.type} in backup {snapshot[:8]}; fetch the folder that has it")
-    yield _header(node)
-    with reading("dump", snapshot, path) as call:
-        while piece := call.read(piece_bytes):
-            yield piece
-    if node.type == "file":
-        yield bytes(-node.size % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
+def archive(reader: Reader, path: str, links: Mapping[bytes, bytes]) -> Iterator[bytes]:
+    """Yield the archive in small parts.  ``links``: see :class:`Layout`.  Raises :class:`VolumeError`."""
+    try:
+        listed = reader.find(path)
+    except NotInBackup as error:
+        raise VolumeError(
+            f"{error}; a path begins at the top of the volume, not of the container, and --snapshot chooses an "
+            "earlier backup"
+        ) from None
+    if listed.node.type not in ("file", "dir"):
+        raise VolumeError(f"{path} is a {listed.node.type} in the backup; fetch the folder that has it")
+    if listed.node.type == "file":
+        with reader.file(listed) as read:
+            yield from _entry(_header(listed.node), read)
+    else:
+        yield _header(listed.node).tobuf()
+        for member, read in reader.members(listed):
+            if not member.size and (special := listed.special.get(listed_path(member))) is not None:
+                if special.type != "fifo":  # restic does not list the numbers of a device.
+                    continue
+                member.type = tarfile.FIFOTYPE
+            if member.issym() and (target := links.get(b"/" + os.fsencode(member.name.lstrip("/")))):
+                member.linkname = os.fsdecode(target)
+                member.pax_headers = {key: value for key, value in member.pax_headers.items() if key != "linkpath"}
+            yield from _entry(member, read)
+    yield bytes(2 * tarfile.BLOCKSIZE)
 
 
-def _find(reading: Reading, snapshot: str, path: str) -> _Node:
-    rest = b""
-    with reading("ls", "--json", snapshot, path) as call:
-        while piece := call.read(_LISTING_BYTES):
-            *lines, rest = (rest + piece).split(b"\n")
-            for line in lines:
-                if line.startswith(b"{") and (node := msgspec.json.decode(line, type=_Node)).path == path:
-                    return node
-    raise VolumeError(
-        f"backup {snapshot[:8]} has no {path}; a path begins at the top of the volume, not of the container, and "
-        "--snapshot chooses an earlier backup"
-    )
+def _entry(header: tarfile.TarInfo, read: Read) -> Iterator[bytes]:
+    yield header.tobuf()
+    try:
+        while part := read(_PART_BYTES):
+            yield part
+    except tarfile.TarError as error:
+        raise VolumeError(f"{header.name} cannot be read: {error}") from None
+    yield bytes(-header.size % tarfile.BLOCKSIZE)
 
 
-def _header(node: _Node) -> bytes:
+def _header(node: Node) -> tarfile.TarInfo:
     entry = tarfile.TarInfo(node.path.lstrip("/") or ".")
     entry.type = tarfile.DIRTYPE if node.type == "dir" else tarfile.REGTYPE
     entry.size = node.size if node.type == "file" else 0
-    entry.mode = node.mode & 0o777
+    entry.mode = node.mode & 0o777 | sum(bit for position, bit in _GO_BITS.items() if node.mode >> position & 1)
     entry.uid = node.uid
     entry.gid = node.gid
     entry.mtime = datetime.fromisoformat(node.mtime).timestamp() if node.mtime else 0
-    return entry.tobuf()
+    return entry

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Generator
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from uuid import uuid4
 
@@ -11,9 +11,10 @@ from fleet.backups.jobs import DUMP_FILE
 from kernel.backups import Repository
 from kernel.ports import VolumeError
 
-from ..restic.listing import more_connections, traffic_check
+from ..restic.listing import traffic_check
+from ..restic.reads import Reader
 from ..volumes import restic
-from ._archives import Reading, archive
+from ._archives import archive
 
 PIECE_BYTES = 1024 * 1024
 #: The most open dumps on a machine, and the seconds after which an unread one is closed: a database that loads it may
@@ -24,16 +25,26 @@ ABANDONED_S = 3600.0
 _SILENT_S = 90.0
 
 
-def _reading(repository: Repository, base: Path | None) -> Reading:
+def _pieces(
+    repository: Repository, base: Path | None, snapshot: str, parts: Callable[[Reader], Iterator[bytes]]
+) -> Generator[bytes]:
+    """Join what ``parts`` reads from a backup into pieces, none of which is empty."""
     driver = restic.driver(repository, base)
-    # A repository that is never pruned has an index file for each snapshot, and restic first reads them all.
-    return lambda name, *words: driver.reading([name, *more_connections(driver), *words], traffic_check(_SILENT_S))
+    piece = bytearray()
+    with restic.marking_damage(driver, snapshot):
+        for part in parts(Reader(driver, snapshot, lambda: traffic_check(_SILENT_S))):
+            piece += part
+            if len(piece) >= PIECE_BYTES:
+                yield bytes(piece[:PIECE_BYTES])
+                del piece[:PIECE_BYTES]
+    if piece:
+        yield bytes(piece)
 
 
-def _pieces(reading: Reading, snapshot: str) -> Generator[bytes]:
-    with reading("dump", snapshot, f"/{DUMP_FILE}") as call:
-        while piece := call.read(PIECE_BYTES):
-            yield piece
+def _stream(reader: Reader) -> Iterator[bytes]:
+    with reader.file(reader.find(f"/{DUMP_FILE}")) as read:
+        while part := read(PIECE_BYTES):
+            yield part
 
 
 class _Dump:
@@ -81,13 +92,18 @@ class Dumps:
     def open(self, repository: Repository, snapshot: str) -> str:
         """Begin to read a dump, and return the session.  Beyond the limit, the least recently read one is closed."""
         session = uuid4().hex
-        self._keep(session, _Dump(_pieces(_reading(repository, self._base), snapshot), "the dump is incomplete"))
+        self._keep(session, _Dump(_pieces(repository, self._base, snapshot, _stream), "the dump is incomplete"))
         return session
 
     def open_files(self, repository: Repository, snapshot: str, path: str) -> str:
         """As :meth:`open`, for a tar archive of one file or folder."""
+
+        def parts(reader: Reader) -> Iterator[bytes]:
+            layout = restic.layout_of(repository, snapshot)
+            return archive(reader, path, layout.links if layout is not None else {})
+
         session = uuid4().hex
-        pieces = archive(_reading(repository, self._base), snapshot, path, PIECE_BYTES)
+        pieces = _pieces(repository, self._base, snapshot, parts)
         self._keep(session, _Dump(pieces, f"{path} could not be fetched"))
         return session
 

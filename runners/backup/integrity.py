@@ -25,6 +25,7 @@ from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 
 from ..restic import packs
+from ..restic.process import LOST, UNREADABLE
 from . import repository
 
 logger = logging.getLogger("argosy.backup")
@@ -42,9 +43,7 @@ _BAD_PACK = re.compile(
     r"(?:Pack ID does not match, want |pack (?=\w+(?: contains \d+ errors|: unexpected file size)))([0-9a-f]{64})"
 )
 _BAD_INDEX = re.compile(r"pack \w+: does not exist|error loading index.*(invalid data|ciphertext|does not match)")
-_UNREADABLE = re.compile(r"ciphertext verification failed|invalid data returned")
 _NOT_LOADED = re.compile(r"Load\(<data/([0-9a-f]+)>")
-_LOST = re.compile(rf"not found in (index|repository)|blob \S+ not found|{_UNREADABLE.pattern}")
 #: restic would try for minutes to read a file that it has just reported.
 _HOPELESS = re.compile(r"(?s)(: does not exist|: unexpected file size).*returned error, retrying")
 
@@ -101,9 +100,9 @@ def _note(part: Part, outcome: Outcome) -> None:
 
 def _examine(part: Part, is_small: bool) -> Flaw | None:
     first = found = _read(part, is_small)
-    if found.packs or found.has_bad_index or (found.errors and not _LOST.search(found.errors)):
+    if found.packs or found.has_bad_index or (found.errors and not LOST.search(found.errors)):
         found = _read(part, is_small)  # a deletion that ran meanwhile looks like damage
-    if not found.packs and part != WHOLE and _UNREADABLE.search(found.errors):  # a directory, in some other part
+    if not found.packs and part != WHOLE and UNREADABLE.search(found.errors):  # a directory, in some other part
         found = _read(WHOLE, is_small)
     if found is not first and not (found.packs or found.has_bad_index):
         refused = set(_NOT_LOADED.findall(first.errors)) & set(_NOT_LOADED.findall(found.errors))
@@ -131,7 +130,7 @@ def _mark(lost: Sequence[Snapshot]) -> None:
 
 def suggests_damage(error: str) -> bool:
     """Whether a backup may have failed because it could not read the repository's index, or an earlier backup."""
-    return bool(_UNREADABLE.search(error)) or "could be damaged" in error
+    return bool(UNREADABLE.search(error)) or "could be damaged" in error
 
 
 def clear_mended(snapshots: Sequence[Snapshot], is_own: Callable[[Snapshot], bool]) -> None:
@@ -168,7 +167,7 @@ def _mend(found: _Findings) -> Flaw | None:
     needs_repair = bool(found.packs or found.has_bad_index)
     affected = set[str]()
     flaw = Flaw.REPAIRED
-    if not needs_repair and not _LOST.search(found.errors):
+    if not needs_repair and not LOST.search(found.errors):
         raise VolumeError(f"restic: {found.errors[-600:]}")
     if needs_repair:
         logger.warning("warning: the repository is damaged: %s", found.errors.partition("\n")[0][:300])
@@ -248,8 +247,8 @@ def _size(snapshots: Sequence[Snapshot], *options: str) -> int | None:
         rest = _size(snapshots[_ARGUMENTS_MAX:], *options)
         return None if first is None or rest is None else first + rest
     arguments = ["stats", "--no-lock", "--json", "--mode=raw-data", *options, *(one.id for one in snapshots)]
-    result = repository.restic().attempt(arguments, gives_up=_UNREADABLE)
-    if result.status and _LOST.search(result.errors):
+    result = repository.restic().attempt(arguments, gives_up=UNREADABLE)
+    if result.status and LOST.search(result.errors):
         return None
     if result.status:
         raise VolumeError(result.message)

@@ -49,6 +49,7 @@ from fleet.backups.jobs import (
 )
 from fleet.backups.notes import UNCHECKED_PIPE_TAG, Fact, fact_tags
 from fleet.backups.policy import POLICY_TAG
+from fleet.backups.staging_names import PLACEHOLDER, is_staging
 from fleet.storage.snapshots import time_of
 from fleet.volumes import presence
 from fleet.volumes.writers import Writer
@@ -372,14 +373,14 @@ class BackupRun:
         return snapshot
 
     def _save_folder(self, volume: str, folder: str, options: Sequence[str], check: Callable[[], None]) -> str:
-        if any(not name.startswith(backups.STAGING_PREFIX) for name in os.listdir(folder)):
+        if any(not is_staging(name) for name in os.listdir(folder)):
             snapshot = repository.save_files(folder, options, check)
             self._has_saved = True
             return snapshot
         if self._job.series:
             # A series needs every volume, but restic refuses an empty directory. Restores skip this file.
             with tempfile.TemporaryDirectory() as other:
-                Path(other, f"{backups.STAGING_PREFIX}empty").touch()
+                Path(other, PLACEHOLDER).touch()
                 return repository.save_files(other, options, check)
         if any(earlier.volume == volume and not earlier.series for earlier in repository.snapshots()):
             raise VolumeError("it is empty, but has had data; its backups are kept")

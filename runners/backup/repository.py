@@ -6,7 +6,6 @@ Only deleting and repairing need the repository to themselves, so backups do not
 from __future__ import annotations
 
 import fcntl
-import glob
 import logging
 import os
 import re
@@ -18,9 +17,9 @@ from uuid import uuid4
 
 from fleet.backups._known_repositories import about_missing
 from fleet.backups.catalog import MANIFEST
-from fleet.backups.jobs import CLUSTER_TAG, DUMP_FILE, RUN_TAG
+from fleet.backups.jobs import CLUSTER_TAG, DUMP_FILE
 from fleet.backups.notes import AWAITS_PROOF_TAG, NOTE, Fact, fact_tags
-from fleet.backups.volume_backups import INCOMPLETE_TAG, STAGING_PREFIX, secrets_of
+from fleet.backups.volume_backups import INCOMPLETE_TAG, secrets_of
 from fleet.cluster.lineage import REPLACES_TAG, Lineage
 from kernel.backups import Repository, Snapshot
 from kernel.ports import VolumeError
@@ -28,8 +27,19 @@ from kernel.ports import VolumeError
 from ..restic._proxy import routed
 from ..restic.listing import more_connections
 from ..restic.process import Check, Restic, Result, Source, require_restic
+from ..restic.reads import Reader
 from ..storage.lineage import read_lineage
-from ..volumes.restic import LOCK_S, READ_CONFIG, id_in, read_listing, read_snapshots, snapshot_ids
+from ..volumes.restic import (
+    LOCK_S,
+    READ_CONFIG,
+    id_in,
+    marking_damage,
+    note_arguments,
+    read_listing,
+    read_snapshots,
+    snapshot_ids,
+    staging_exclusions,
+)
 
 __all__ = ["LOCK_S", "Check", "Source"]
 
@@ -125,8 +135,7 @@ def save_files(folder: str, options: Sequence[str], check: Check = lambda: None)
 
     The backup counts only once the caller has noted :attr:`Fact.PROVED` about it.
     """
-    staging = f"{glob.escape(os.path.realpath(folder))}/**/{STAGING_PREFIX}*-*"
-    arguments = [*options, f"--tag={AWAITS_PROOF_TAG}", f"--exclude={staging}", "."]
+    arguments = [*options, f"--tag={AWAITS_PROOF_TAG}", *staging_exclusions(folder), "."]
     snapshot, result = _save(arguments, folder=folder, check=check, tolerated=_PARTIAL)
     if unread := _about_unread(result):
         try:
@@ -152,8 +161,7 @@ def save_dump(source: Source, options: Sequence[str]) -> None:
 
 def save_note(tags: Sequence[str]) -> None:
     """Record what :mod:`fleet.backups.notes` reads."""
-    options = [f"--host={NOTE}", *(f"--tag={tag}" for tag in (*tags, RUN_TAG + uuid4().hex))]
-    _save([*options, "--force", "--stdin", "--stdin-filename=note"], source=lambda: [uuid4().bytes], is_logged=False)
+    _save(note_arguments(tags), source=lambda: [uuid4().bytes], is_logged=False)
 
 
 def note_fact(snapshot: str, fact: Fact) -> None:
@@ -164,8 +172,10 @@ def note_fact(snapshot: str, fact: Fact) -> None:
 @contextmanager
 def opened_dump(snapshot: str) -> Iterator[Callable[[int], bytes]]:
     """A function that reads so many bytes of a saved stream, or all with -1; the rest may stay unread."""
-    with restic().reading(["dump", snapshot, f"/{DUMP_FILE}"]) as call:
-        yield call.read
+    driver = restic()
+    reader = Reader(driver, snapshot)
+    with marking_damage(driver, snapshot), reader.file(reader.find(f"/{DUMP_FILE}")) as read:
+        yield read
 
 
 def tag(snapshot: str, add: str = "", remove: str = "") -> None:

@@ -9,7 +9,7 @@ import stat
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from fleet.backups.volume_backups import STAGING_PREFIX
+from fleet.backups.staging_names import is_staging
 
 from ..volumes.paths import open_folder
 
@@ -36,7 +36,7 @@ def walk(parent: int, name: str = ".", path: str = ".") -> Iterator[Entry]:
             folder = open_folder(name, parent)
             try:
                 for child in os.listdir(folder):
-                    if child.startswith(STAGING_PREFIX):
+                    if is_staging(child):
                         continue
                     try:
                         info = os.lstat(child, dir_fd=folder)

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from fleet.backups import expiry
+from fleet.backups import expiry, holds
 from fleet.backups import notes as backup_notes
 from fleet.backups.jobs import Flaw
 from fleet.backups.policy import KEEP_ALL, Policy
@@ -66,7 +66,7 @@ def makes_room(policy: Policy, is_own: Callable[[Snapshot], bool], error: str) -
         expired = expiry.expired(snapshots, time.time(), lambda one: policy if is_own(one) else Policy.of_snapshot(one))
         if _check(snapshots, policy, is_urgent=True) is not None:
             return False  # The newest backups of a frequent schedule have not been checked before.
-        if expired:
+        if expired := _not_held(expired):
             repository.forget(expired)
         else:
             repository.prune()
@@ -91,6 +91,14 @@ def _check(
         return Flaw.NOT_CHECKED
 
 
+def _not_held(expired: list[Snapshot]) -> list[Snapshot]:
+    """A check may have taken hours since the listing, in which a restore may have chosen one of these backups."""
+    held = holds.held(repository.snapshots(), time.time()) if expired else set()
+    if held.isdisjoint(one.id for one in expired):
+        return expired
+    return [one for one in expired if one.id not in held and one.volume != backup_notes.NOTE]
+
+
 def _has_marks(snapshots: list[Snapshot], is_own: Callable[[Snapshot], bool]) -> bool:
     return any(one.is_damaged and is_own(one) for one in snapshots)
 
@@ -108,7 +116,7 @@ def _delete_expired(
     if may_wait and not expiry.overdue(snapshots, now, PRUNE_INTERVAL_S, policy_of):
         logger.info("%s are kept; the others are deleted once a day", policy.in_words())
         return None
-    expired = expiry.expired(snapshots, now, policy_of)
+    expired = _not_held(expiry.expired(snapshots, now, policy_of))
     try:
         repository.forget(expired)
         logger.info("%s are kept", policy.in_words())

@@ -130,17 +130,24 @@ def _hole_bytes(entry: Entry) -> int:
     found = 0
     offset = 0
     size = entry.info.st_size
-    with suppress(OSError), _closing(os.open(entry.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=entry.parent)) as inode:
-        if not stat.S_ISREG(os.fstat(inode).st_mode):  # a container may have put a device in its place
-            return 0
-        with _closing(os.open(path_of(inode), os.O_RDONLY | os.O_NONBLOCK)) as file:
-            while offset < size and (hole := os.lseek(file, offset, os.SEEK_HOLE)) < size:
-                try:
-                    offset = min(size, os.lseek(file, hole, os.SEEK_DATA))
-                except OSError:  # no data follows
-                    offset = size
-                found += offset - hole
+    with suppress(OSError), opened_file(entry) as file:
+        while offset < size and (hole := os.lseek(file, offset, os.SEEK_HOLE)) < size:
+            try:
+                offset = min(size, os.lseek(file, hole, os.SEEK_DATA))
+            except OSError:  # no data follows
+                offset = size
+            found += offset - hole
     return found
+
+
+@contextmanager
+def opened_file(entry: Entry) -> Iterator[int]:
+    """Open a regular file for reading.  Raises ``OSError`` if a container has put a device or a link in its place."""
+    with _closing(os.open(entry.name, os.O_PATH | os.O_NOFOLLOW, dir_fd=entry.parent)) as inode:
+        if not stat.S_ISREG(os.fstat(inode).st_mode):
+            raise OSError(errno.EINVAL, "it is no longer a regular file")
+        with _closing(os.open(path_of(inode), os.O_RDONLY | os.O_NONBLOCK)) as file:
+            yield file
 
 
 def write_sparse(folder: int, file: SparseFile, read: Callable[[int], bytes]) -> None:

@@ -45,6 +45,14 @@ TIMED_OUT = 124
 _LOCKED = "already locked"
 #: restic repeats a refused write for up to 15 minutes.
 _CANNOT_LOCK = re.compile(r"(Save\(<lock/\w+>|List\(lock)\) (returned error|failed)|unable to create lock")
+#: What restic says about data that is wrong, and about data that is wrong or not in the index.
+UNREADABLE = re.compile(r"ciphertext verification failed|invalid data returned")
+LOST = re.compile(rf"not found in (index|repository)|blob \S+ not found|{UNREADABLE.pattern}")
+#: A file with data is missing or cut short.  An early end proves that only in a directory: a connection may break.
+_MISSING = re.compile(r"<data/\w+>.*(no such file or directory|does not exist|too short)")
+_CUT_SHORT = re.compile(r"<data/\w+>.*\bEOF\b")
+#: After so many such messages, a reader does not wait for restic, which would go on for minutes.
+_MISSES_MAX = 3
 _STACK_FRAME = re.compile(r"^(\t.*|(github\.com/|golang\.org/|runtime\.|main\.)\S+)$\n?", re.MULTILINE)
 
 Check = Callable[[], None]
@@ -53,6 +61,10 @@ Source = Callable[[], Iterable[bytes]]
 
 class Locked(VolumeError):
     """Another process has kept the repository locked."""
+
+
+class Damaged(VolumeError):
+    """A read has failed because of the data in the repository, and not because of the way there."""
 
 
 class Result(NamedTuple):
@@ -104,10 +116,34 @@ class Call:
 
     def read(self, size: int) -> bytes:
         """So many bytes of its output, or all with -1; fewer only at the end.  Raises an error if it has failed."""
+        data = bytearray()
+        while len(data) != size and (piece := self.read_some(size - len(data) if size > 0 else _STDERR_BYTES_MAX)):
+            data += piece
+        return bytes(data)
+
+    def read_some(self, size: int) -> bytes:
+        """As :meth:`read`, but it returns what has arrived, which is empty only at the end."""
         assert self.process.stdout is not None
-        if len(data := self.process.stdout.read(size)) != size and self.process.wait():
-            raise VolumeError(Result(self.process.returncode, b"", self.errors()).message)
+        while not self.poll():
+            pass
+        if not (data := os.read(self.process.stdout.fileno(), size)) and self.process.wait():
+            errors = self.errors()
+            kind = Damaged if LOST.search(errors) or self._misses(errors) else VolumeError
+            raise kind(Result(self.process.returncode, b"", errors).message)
         return data
+
+    def poll(self) -> int:
+        """Wait a moment for output, and return the events of poll(2).  Raises :class:`Damaged` if none will come."""
+        assert self.process.stdout is not None
+        poller = select.poll()
+        poller.register(self.process.stdout, select.POLLIN)
+        events = sum(event for _, event in poller.poll(_CHECK_S * 1000))
+        if not events and self._misses(errors := self.errors()) >= _MISSES_MAX:
+            raise Damaged(Result(TIMED_OUT, b"", errors).message)
+        return events
+
+    def _misses(self, errors: str) -> int:
+        return len(_MISSING.findall(errors)) + (len(_CUT_SHORT.findall(errors)) if self._address.startswith("/") else 0)
 
 
 class Restic:
@@ -193,6 +229,7 @@ class Restic:
 
         It goes without a lock if the repository is read-only or full, stays locked, or must not be written to.
         """
+        arguments = [*arguments, "--quiet"]  # Or restic 0.16 and later announce a lock on standard output.
         deadline = time.monotonic() + self.reader_wait_s
         attempts = 0
         refusal = ""
@@ -327,12 +364,9 @@ def _send(source: Source, to: socket.socket) -> None:
 
 def _await_output(call: Call, check: Check) -> str:
     """Wait until a command prints something or ends; returns its errors if it cannot get its lock."""
-    assert call.process.stdout is not None
-    poller = select.poll()
-    poller.register(call.process.stdout, select.POLLIN)
     while True:
         check()
-        events = sum(event for _, event in poller.poll(_CHECK_S * 1000))
+        events = call.poll()
         if events & select.POLLIN:
             return ""
         errors = call.errors()

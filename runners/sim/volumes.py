@@ -97,10 +97,13 @@ class SimVolumes(Volumes):
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
         self._data[f"{operation}:{volume}:new"] = self._backup(repository, snapshot)
 
+    def hold(self, repository: Repository, snapshot: str) -> None:
+        self._backup(repository, snapshot)
+
     def read_through(self, volume: str, repository: Repository, snapshot: str) -> int:
         return len(self._backup(repository, snapshot))
 
-    def save(self, volume: str, repository: Repository, spared: str) -> str:
+    def save(self, volume: str, repository: Repository) -> str:
         if not self._data[volume]:
             return ""
         saved = self._repositories[repository.address]

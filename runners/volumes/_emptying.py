@@ -1,107 +1,147 @@
-"""What restic does before a restore empties a volume: it reads the backup, and saves the present data."""
+"""What must be proved before a restore empties a volume: that its backup and its present data can both come back."""
 
 from __future__ import annotations
 
-import io
 import os
 import re
 import stat
 import tarfile
 import time
-from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-from fleet.backups.jobs import SAFE_TAG, host_name
-from fleet.backups.volume_backups import BEFORE_RESTORE, ROOT_TAG, STAGING_PREFIX
+from msgspec.structs import replace
+
+from fleet.backups import expiry, holds
+from fleet.backups.jobs import CLUSTER_TAG, SAFE_TAG, host_name
+from fleet.backups.notes import AWAITS_PROOF_TAG, Fact
+from fleet.backups.volume_backups import BEFORE_RESTORE, ROOT_TAG
+from fleet.storage.snapshots import KEPT_S
+from kernel.backups import Repository, Snapshot
 from kernel.ports import NotSaved, VolumeError
 
 from ..restic import layout
-from ..restic.process import Call, Check, Restic
+from ..restic.process import Check, Damaged
+from ..restic.reads import Reader
+from ..storage.lineage import read_lineage
+from . import restic
 from ._footprint import Footprint
 from .paths import path_of
 from .staging import entries
-
-if TYPE_CHECKING:
-    from _typeshed import WriteableBuffer
 
 _PIECE_BYTES = 1024 * 1024
 #: Seconds for which the backup of the present data waits for a lock, while the volume's units are stopped.
 _LOCK_S = 300.0
 _RETRY_S = 1.0
+#: Seconds for which a hold must still last, or it is renewed.
+_HOLD_S_MIN = KEPT_S - 86400.0
 #: The errors that restic would retry for minutes in vain.
 _HOPELESS = re.compile("no space left on device|read-only file system|Access Denied")
 #: The exit status of a restic that has received SIGINT or SIGTERM.
 _INTERRUPTED = 130
 
 
-class _Output(io.RawIOBase):
-    """The output of restic as a file."""
+class Safeguards:
+    """The steps in one repository. They block, and raise :class:`VolumeError`."""
 
-    def __init__(self, call: Call, check: Check) -> None:
-        self._call = call
-        self._check = check
+    def __init__(self, repository: Repository, base: Path | None, cluster: str) -> None:
+        """``base`` is the host's directory, and ``cluster`` the id of its cluster."""
+        self._repository = repository
+        self._base = base
+        self._cluster = cluster
+        self._restic = restic.driver(repository, base)
 
-    def readable(self) -> bool:
-        return True
+    def hold(self, snapshot: str) -> None:
+        """Keep retention from deleting a backup.
 
-    def readinto(self, buffer: WriteableBuffer) -> int:
-        self._check()
-        view = memoryview(buffer)
-        data = self._call.read(len(view))
-        view[: len(data)] = data
-        return len(data)
-
-
-def read_through(restic: Restic, snapshot: str, block_bytes: int, check: Check) -> Footprint:
-    """Read every file of a backup, which restic verifies. Return what it takes besides the files' data."""
-    footprint = Footprint(block_bytes)
-    restic.remove_dead_locks()
-    with restic.reading(["dump", snapshot, "/"], check) as call:
-        output = io.BufferedReader(_Output(call, check), _PIECE_BYTES)
+        A repository that is read-only, full or locked takes no note. The backup must then be one that its rules keep.
+        """
+        listed = self._snapshots()
+        backup = _chosen(listed, snapshot)
+        soon = time.time() + _HOLD_S_MIN
+        if backup.id in holds.held(listed, soon):
+            return
         try:
-            with tarfile.open(fileobj=output, mode="r|") as archive:
-                while (member := archive.next()) is not None:
-                    footprint.add(member.name, member.isdir(), len(os.fsencode(member.linkname)), member.size)
-                    vars(archive)["members"].clear()  # It would remember every file.
-        except tarfile.TarError as error:
-            raise VolumeError(f"backup {snapshot[:8]} cannot be read: {error}") from None
-        while output.read(_PIECE_BYTES):  # Only the end shows restic's exit status.
-            pass
-    return footprint
+            restic.note_about(self._restic, backup, [Fact.HELD])
+        except VolumeError as error:
+            as_owner = [replace(one, is_own=one.is_own or one.cluster == backup.cluster) for one in listed]
+            if any(one.id == backup.id for one in expiry.expired(as_owner, soon)):
+                raise VolumeError(
+                    f"backup {snapshot[:8]} has expired, and cannot be kept from being deleted ({error}); "
+                    "correct that, or choose another with --snapshot"
+                ) from None
 
+    def read_through(self, snapshot: str, block_bytes: int, check: Check) -> Footprint:
+        """Read every file of a backup, which restic verifies. Return what it takes besides the files' data."""
+        footprint = Footprint(block_bytes)
+        self._restic.remove_dead_locks()
+        reader = Reader(self._restic, snapshot, lambda: check)
+        with restic.marking_damage(self._restic, snapshot):
+            for member, read in reader.members(reader.find("/")):
+                footprint.add(member.name, member.isdir(), len(os.fsencode(member.linkname)), member.size)
+                check()
+                with suppress(tarfile.TarError):  # The next entry reports that.
+                    while read(_PIECE_BYTES):
+                        check()
+        return footprint
 
-def save(restic: Restic, volume: str, folder: int, tags: Sequence[str], check: Check) -> str:
-    """Back up an unused volume without a copy, and return the backup's id. An empty volume gets none.
+    def save(self, volume: str, folder: int, check: Check) -> str:
+        """Back up an unused volume, read that back, hold it, and return its id. An empty volume gets no backup.
 
-    :class:`NotSaved` means that restic could not do it. Any other error is an interruption.
-    """
-    if not entries(folder):
-        return ""
-    info = os.fstat(folder)
-    root = f"{ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
-    path = os.readlink(path_of(folder))
-    options = [f"--tag={tag}" for tag in (*tags, SAFE_TAG, root, *layout.scan(path).tags())]
-    host = host_name(volume, BEFORE_RESTORE, is_dump=False)
-    arguments = ["backup", "--force", f"--host={host}", f"--exclude={STAGING_PREFIX}*", *options, "."]
-    deadline = time.monotonic() + _LOCK_S
-    result = restic.attempt(arguments, path, check, gives_up=_HOPELESS)
-    while result.status and "already locked" in result.errors and time.monotonic() < deadline:
-        time.sleep(_RETRY_S)
+        :class:`NotSaved` means that restic could not do it. Any other error is an interruption.
+        """
+        self._forget_expired(volume)
+        if not entries(folder):
+            return ""
+        snapshot = self._back_up(volume, folder, check)
+        try:  # restic uploads nothing that its index lists, even if that is damaged.
+            self.read_through(snapshot, layout.BLOCK_BYTES, check)
+        except Damaged as error:
+            raise NotSaved(f"{error}; the next backup repairs the repository") from None
+        restic.note_about(self._restic, _chosen(self._snapshots(), snapshot), [Fact.PROVED, Fact.HELD])
+        return snapshot
+
+    def _back_up(self, volume: str, folder: int, check: Check) -> str:
+        info = os.fstat(folder)
+        root = f"{ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
+        path = os.readlink(path_of(folder))
+        owner = [CLUSTER_TAG + self._cluster] if self._cluster else []
+        options = [f"--tag={tag}" for tag in (*owner, SAFE_TAG, AWAITS_PROOF_TAG, root, *layout.scan(path).tags())]
+        options += restic.staging_exclusions(path)
+        arguments = ["backup", "--force", f"--host={host_name(volume, BEFORE_RESTORE, is_dump=False)}", *options, "."]
+        deadline = time.monotonic() + _LOCK_S
+        result = self._restic.attempt(arguments, path, check, gives_up=_HOPELESS)
+        while result.status and "already locked" in result.errors and time.monotonic() < deadline:
+            time.sleep(_RETRY_S)
+            check()
+            result = self._restic.attempt(arguments, path, check, gives_up=_HOPELESS)
         check()
-        result = restic.attempt(arguments, path, check, gives_up=_HOPELESS)
-    check()
-    has_met_signal = "received, cleaning up" in result.errors + result.output.decode(errors="replace")
-    if result.status < 0 or result.status == _INTERRUPTED or has_met_signal:
-        raise VolumeError("the backup of the present data was interrupted")
-    found = re.search(rb"^snapshot (\w+) saved", result.output, re.MULTILINE)
-    if result.status or not found:
-        raise NotSaved(result.message)
-    return found[1].decode()
+        has_met_signal = "received, cleaning up" in result.errors + result.output.decode(errors="replace")
+        if result.status < 0 or result.status == _INTERRUPTED or has_met_signal:
+            raise VolumeError("the backup of the present data was interrupted")
+        found = re.search(rb"^snapshot (\w+) saved", result.output, re.MULTILINE)
+        if result.status or not found:
+            raise NotSaved(result.message)
+        return found[1].decode()
+
+    def _forget_expired(self, volume: str) -> None:
+        """Delete the volume's old ways back if the repository allows that now. The next pruning frees their space."""
+        listed = self._snapshots()
+        held = holds.held(listed, time.time())
+        own = (one for one in listed if (one.volume, one.series) == (volume, BEFORE_RESTORE) and one.is_own)
+        if expired := [one.id for one in own if one.id not in held and time.time() - one.time > KEPT_S]:
+            with suppress(VolumeError):
+                self._restic.run(["forget", "--quiet", *expired], gives_up=_HOPELESS)
+
+    def _snapshots(self) -> list[Snapshot]:
+        """All snapshots, with the notes."""
+        ids = restic.snapshot_ids(self._repository)
+        listed = restic.read_snapshots(self._repository, ids, self._cluster, self._base)
+        return read_lineage(self._base, self._cluster).applied(listed)
 
 
-def forget(restic: Restic, snapshots: Sequence[str]) -> None:
-    """Delete backups if the repository allows that now. The next pruning frees their space."""
-    if snapshots:
-        with suppress(VolumeError):
-            restic.run(["forget", "--quiet", *snapshots], gives_up=_HOPELESS)
+def _chosen(listed: list[Snapshot], snapshot: str) -> Snapshot:
+    for one in listed:
+        if one.id.startswith(snapshot):
+            return one
+    raise VolumeError(f"backup {snapshot[:8]} has been deleted meanwhile; choose another with --snapshot")

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import os
 import stat
+import struct
 import subprocess
+from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass
 
 from kernel.ports import VolumeError
 
 from ..backup.tree import walk
-from ..restic.layout import BLOCK_BYTES, Layout
+from ..restic.layout import BLOCK_BYTES, Layout, opened_file
 from .paths import path_of
 
 #: The blocks and the inodes that a restore's own directories take.
@@ -21,6 +26,14 @@ _ENTRY_BYTES = 12
 _INLINE_LINK_BYTES = 59
 #: The type of ext2, ext3 and ext4. XFS and Btrfs make inodes from free space, so their count says nothing.
 _FIXED_INODES = b"ef53"
+#: FS_IOC_FIEMAP, with the start, length and flags of a request, and the numbers of extents found and wanted.
+_FIEMAP = 0xC020660B
+_REQUEST = struct.Struct("=QQIII4x")
+#: The offset, length and flags of an extent.
+_EXTENT = struct.Struct("=Q8xQ16xI12x")
+_EXTENTS_AT_ONCE = 128
+#: FIEMAP_EXTENT_SHARED and FIEMAP_EXTENT_ENCODED. The real size of a compressed extent is not reported.
+_UNCERTAIN = 0x2000 | 0x8
 
 
 @dataclass(slots=True)
@@ -65,6 +78,47 @@ def of_folder(folder: int) -> Footprint:
             link_bytes = info.st_size if stat.S_ISLNK(info.st_mode) else 0
             found.add(path, is_folder, link_bytes, 0, 1 if is_folder else max(1, info.st_nlink))
     return found
+
+
+def freed_bytes(folder: int) -> int:
+    """Return the bytes that deleting the files of a directory is sure to free.
+
+    Blocks do not count if another file or a snapshot shares them, or if their file has a name outside the directory.
+    """
+    device = os.fstat(folder).st_dev
+    names = Counter[int]()
+    freed = 0
+    for entry in walk(folder):
+        info = entry.info
+        if not stat.S_ISREG(info.st_mode) or info.st_dev != device or not info.st_blocks:
+            continue
+        if info.st_nlink > 1:
+            names[info.st_ino] += 1
+            if names[info.st_ino] != info.st_nlink:
+                continue
+        with suppress(OSError), opened_file(entry) as file:
+            freed += max(0, info.st_blocks * 512 - _uncertain_bytes(file))
+    disk = os.fstatvfs(folder)
+    return min(freed, (disk.f_blocks - disk.f_bfree) * disk.f_frsize)
+
+
+def _uncertain_bytes(file: int) -> int:
+    found = start = 0
+    while True:
+        request = _REQUEST.pack(start, 2**63 - 1 - start, 0, 0, _EXTENTS_AT_ONCE)
+        answer = bytearray(request + bytes(_EXTENTS_AT_ONCE * _EXTENT.size))
+        try:
+            fcntl.ioctl(file, _FIEMAP, answer)
+        except OSError as error:
+            if error.errno not in (errno.EOPNOTSUPP, errno.ENOTTY):
+                raise
+            return 0
+        count = _REQUEST.unpack_from(answer)[3]
+        for offset, length, flags in _EXTENT.iter_unpack(answer[_REQUEST.size :][: count * _EXTENT.size]):
+            found += length if flags & _UNCERTAIN else 0
+            start = offset + length
+        if count < _EXTENTS_AT_ONCE:
+            return found
 
 
 def extra_bytes(backup: Footprint, present: Footprint) -> int:

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import IO
 
-from fleet.backups.volume_backups import STAGING_PREFIX
+from fleet.backups.staging_names import PATTERNS, is_staging
 from kernel.ports import VolumeError
 
 from ..backup.processes import all_processes, mapped_inodes
@@ -22,7 +22,7 @@ from . import listing, traffic
 
 #: Without --whole-file, rsync 3.2.7 may keep the target's old bytes where the source has zeros, and reports success.
 _RSYNC = ("rsync", "-aHAXS", "--numeric-ids", "--delete-before", "--checksum", "--inplace", "--whole-file")
-_OPTIONS = ("--info=progress2,del", f"--exclude=/{STAGING_PREFIX}*")
+_OPTIONS = ("--info=progress2,del", *(f"--exclude=/{pattern}" for pattern in PATTERNS))
 #: rsync's exit statuses when files have changed or vanished under it.
 _PARTIAL = 23
 _VANISHED = 24
@@ -75,7 +75,7 @@ def copy_rest(source: str, target: str, keep_going: Callable[[int], bool], arriv
         options = [*_OPTIONS, *_sparse_options(files)]
         paths = (one.path for one in listing.read(files) if one.version not in arrived)
         # rsync would take a name that begins with # or ; for a comment
-        others.writelines(b"./%b\0" % path for path in paths if not path.startswith(STAGING_PREFIX.encode()))
+        others.writelines(b"./%b\0" % path for path in paths if not is_staging(os.fsdecode(path.partition(b"/")[0])))
         others.flush()
         _copy(mirror_commands(source, target, *options, "--no-checksum"), keep_going)
         if others.tell():

@@ -24,10 +24,8 @@ from typing import IO
 from uuid import uuid4
 
 from fleet.backups import volume_backups as backups
-from fleet.backups.jobs import CLUSTER_TAG
-from fleet.backups.volume_backups import STAGING_PREFIX
+from fleet.backups.staging_names import PATTERNS
 from fleet.sizes import format_size
-from fleet.storage.snapshots import KEPT_S
 from fleet.unitfile._volumes import STATE_ROOT
 from fleet.volumes import presence
 from kernel.backups import ListingProgress, Repository, Snapshot
@@ -203,7 +201,7 @@ class MachineVolumes:
         with self._open(volume) as directory:
             self._locator.check_unused(volume)
             size = size_of(directory.folder)
-            arguments = ("--create", "--anchored", f"--exclude=./{STAGING_PREFIX}*", ".")
+            arguments = ("--create", "--anchored", *(f"--exclude=./{pattern}" for pattern in PATTERNS), ".")
             self._streams[session] = _Stream(volume, *_tar(directory.folder, *arguments))
             return size, directory.identity
 
@@ -321,31 +319,30 @@ class MachineVolumes:
             fetch.is_sealing = True
             staging.seal(part)
 
+    def hold(self, repository: Repository, snapshot: str) -> None:
+        self._safeguards(repository).hold(snapshot)
+
+    def freed_bytes(self, volume: str) -> int:
+        with self._open(volume) as directory:
+            return _footprint.freed_bytes(directory.folder)
+
+    def _safeguards(self, repository: Repository) -> _emptying.Safeguards:
+        return _emptying.Safeguards(repository, self._base, self._cluster)
+
     def read_through(self, volume: str, repository: Repository, snapshot: str) -> int:
         with self._fetching(volume) as fetch, self._open(volume) as directory:
             block_bytes = os.fstatvfs(directory.folder).f_frsize
-            backup = _emptying.read_through(restic.driver(repository, self._base), snapshot, block_bytes, fetch.check)
+            backup = self._safeguards(repository).read_through(snapshot, block_bytes, fetch.check)
             if (recorded := restic.layout_of(repository, snapshot)) is not None:
                 backup.discount_hard_links(recorded)
             present = _footprint.of_folder(directory.folder)
             _footprint.require_inodes(volume, directory.folder, backup, present)
         return restic.size(repository, snapshot) + _footprint.extra_bytes(backup, present)
 
-    def save(self, volume: str, repository: Repository, spared: str) -> str:
-        driver = restic.driver(repository, self._base)
+    def save(self, volume: str, repository: Repository) -> str:
         with self._fetching(volume) as fetch, self._open(volume) as directory:
             self._locator.check_unused(volume)
-            expired = [
-                old.id
-                for old in self.snapshots(repository)
-                if (old.volume, old.series) == (volume, backups.BEFORE_RESTORE)
-                and old.is_own
-                and old.id != spared
-                and time.time() - old.time > KEPT_S
-            ]
-            _emptying.forget(driver, expired)
-            tags = [CLUSTER_TAG + self._cluster] if self._cluster else []
-            return _emptying.save(driver, volume, directory.folder, tags, fetch.check)
+            return self._safeguards(repository).save(volume, directory.folder, fetch.check)
 
     def empty(self, volume: str, operation: str) -> None:
         with self._open(volume) as directory:

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from fleet.backups.volume_backups import STAGING_PREFIX
+from fleet.backups.staging_names import is_staging
 from fleet.unitfile._volumes import STATE_ROOT
 from fleet.volumes.usage import contains
 from kernel.atomic_file import write_atomically
@@ -170,5 +170,5 @@ def _is_mount(path: str) -> bool:
 
 def _is_empty(path: str) -> bool:
     with suppress(OSError), os.scandir(path) as entries:
-        return all(one.name.startswith(STAGING_PREFIX) or one.name == "lost+found" for one in entries)
+        return all(is_staging(one.name) or one.name == "lost+found" for one in entries)
     return False

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import glob
+import logging
 import os
 import re
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from uuid import uuid4
 
 import msgspec
 
 from fleet.backups import notes as backup_notes
 from fleet.backups.jobs import CLUSTER_TAG, DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, Unsafe
+from fleet.backups.notes import WHOLE, Fact, Outcome, fact_tags
+from fleet.backups.staging_names import PATTERNS
 from fleet.backups.volume_backups import FIRST_FORMAT, INCOMPLETE_TAG, ROOT_TAG
 from kernel.backups import UNKNOWN_INSTANT, Repository, Snapshot
 from kernel.ports import VolumeError
@@ -22,8 +26,11 @@ from ..restic import cache, listing
 from ..restic import layout as layouts
 from ..restic._proxy import routed
 from ..restic.layout import Layout, SparseFile
-from ..restic.process import Check, Restic, require_restic
+from ..restic.process import Check, Damaged, Restic, require_restic
+from ..restic.reads import NotInBackup, Reader
 from .paths import remove_entry
+
+logger = logging.getLogger("argosy.backup")
 
 #: Seconds for which a repository may leave a listing without progress; restic itself tries for many minutes.
 OPEN_S = 40.0
@@ -35,6 +42,8 @@ LOCK_S = 3600.0
 READ_CONFIG = ["cat", "config", "--no-lock", "--quiet"]
 _SECOND_FORMAT_SINCE = (0, 14)
 _RESTORES_HOLES_SINCE = (0, 15)
+#: A note is not worth the minutes for which restic would go on trying.
+_FAILED_WRITE = re.compile(r"(?s)(Save\(<.*?){3}")
 
 
 class _Stats(msgspec.Struct):
@@ -106,9 +115,48 @@ def _snapshots(entries: list[listing.Entry], cluster: str) -> list[Snapshot]:
     return backup_notes.applied(sorted(found, key=lambda snapshot: (snapshot.time, snapshot.volume)))
 
 
+def note_arguments(tags: Sequence[str]) -> list[str]:
+    """Return the options of ``restic backup`` that save its input as a note with these tags."""
+    options = [f"--tag={tag}" for tag in (*tags, RUN_TAG + uuid4().hex)]
+    return [f"--host={backup_notes.NOTE}", *options, "--force", "--stdin", "--stdin-filename=note"]
+
+
+def note_about(restic: Restic, backup: Snapshot, facts: Sequence[Fact], *tags: str) -> None:
+    """Record facts about a backup.  The note belongs to the backup's cluster, which deletes both together."""
+    owner = [CLUSTER_TAG + backup.cluster] if backup.cluster else []
+    stated = [tag for fact in facts for tag in fact_tags([backup], fact)]
+    arguments = ["backup", *note_arguments([*stated, *owner, *tags])]
+    restic.run(arguments, source=lambda: [uuid4().bytes], gives_up=_FAILED_WRITE)
+
+
+@contextmanager
+def marking_damage(restic: Restic, snapshot: str) -> Iterator[None]:
+    """Mark a backup as damaged if the block fails to read it because of its data.
+
+    The note also has the next backup check and repair the whole repository, before it may take the mark away.
+    """
+    try:
+        yield
+    except Damaged as error:
+        if restic.has_passed_lock:  # That may have been the lock of a deletion, which moves data.
+            raise
+        try:
+            for backup in _listed(restic, snapshot):
+                note_about(restic, backup, [Fact.DAMAGED], WHOLE._replace(outcome=Outcome.DAMAGED).tag)
+        except VolumeError as refusal:
+            logger.warning("warning: backup %s could not be marked as damaged: %s", snapshot[:8], refusal)
+        raise Damaged(f"backup {snapshot[:8]} is damaged: {error}") from None
+
+
+def _listed(restic: Restic, snapshot: str) -> list[Snapshot]:
+    """The snapshot with this id, unless it is gone."""
+    result = restic.attempt(["snapshots", "--no-lock", "--json", snapshot], deadline=time.monotonic() + SIZE_S)
+    return read_listing(listing.output_of(restic, result, SIZE_S))
+
+
 def layout_of(repository: Repository, snapshot: str) -> Layout | None:
     """Return the layout that a backup has recorded, if any."""
-    listed = read_listing(_query(repository, ["snapshots", "--no-lock", "--json", snapshot], SIZE_S))
+    listed = _listed(driver(repository), snapshot)
     return layouts.of_snapshot(listed[0]) if listed else None
 
 
@@ -158,31 +206,39 @@ def restore(
 def _restore(restic: Restic, snapshot: str, folder: str, target: int, layout: Layout, check: Check) -> None:
     """The sparse files come first, so that restic sets the attributes of their directories afterwards."""
     sparse = layout.sparse[: layouts.SPARSE_FILES_MAX]
-    options = [_excluded(one.path) for one in sparse if _restore_sparse(restic, snapshot, target, one, check)]
-    if _restores_holes(restic, layout):
-        options.append("--sparse")
-    with restic.reading(["restore", "--quiet", *options, "--target", folder, snapshot], check) as call:
-        call.read(-1)
+    with marking_damage(restic, snapshot):
+        reader = Reader(restic, snapshot, lambda: check)
+        options = [_excluded(one.path) for one in sparse if _restore_sparse(reader, target, one, check)]
+        if _restores_holes(restic, layout):
+            options.append("--sparse")
+        with restic.reading(["restore", *options, "--target", folder, snapshot], check) as call:
+            call.read(-1)
     if layout.holes >= layouts.HOLE_BYTES_MIN:
         layouts.dig_holes(target, check)
     layouts.correct_links(target, layout.links)
 
 
-def _restore_sparse(restic: Restic, snapshot: str, target: int, file: SparseFile, check: Check) -> bool:
+def _restore_sparse(reader: Reader, target: int, file: SparseFile, check: Check) -> bool:
     """False if the backup lacks the file, as one of live files may."""
-    with restic.reading(["dump", snapshot, file.path], check) as call:
+    try:
+        listed = reader.find(file.path)
+    except NotInBackup:
+        return False
+    if listed.node.type != "file":
+        return False
+    with reader.file(listed) as read:
 
-        def read(size: int) -> bytes:
+        def checked(size: int) -> bytes:
             check()
-            return call.read(size)
+            return read(size)
 
-        try:
-            layouts.write_sparse(target, file, read)
-        except VolumeError as error:
-            if "not found in snapshot" not in str(error):
-                raise
-            return False
+        layouts.write_sparse(target, file, checked)
     return True
+
+
+def staging_exclusions(folder: str) -> list[str]:
+    """Return the options with which a backup of a directory leaves out Argosy's own entries."""
+    return [f"--exclude={glob.escape(os.path.realpath(folder))}/**/{pattern}" for pattern in PATTERNS]
 
 
 def _excluded(path: str) -> str:

@@ -23,6 +23,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 
+from fleet.backups.staging_names import is_staging
 from fleet.backups.volume_backups import STAGING_PREFIX
 from kernel.ports import VolumeError
 
@@ -56,10 +57,10 @@ class Staging:
     @contextmanager
     def open(cls, directory: VolumeDirectory, operation: str, create: bool = False) -> Iterator[Staging]:
         """Open the staging directory, or create it; raises :class:`NotStaged`."""
-        if not operation.isalnum():
-            raise VolumeError(f"{operation!r} is not the id of an operation")
         parent = directory.folder if directory.is_fixed else directory.parent
         name = f"{STAGING_PREFIX}{operation}-{directory.name}"
+        if not operation.isalnum() or (directory.is_fixed and not is_staging(name)):  # It would count as data.
+            raise VolumeError(f"{operation!r} is not the id of an operation")
         if name not in os.listdir(parent):
             if not create:
                 raise NotStaged(f"the staging directory {name} is missing")
@@ -201,7 +202,7 @@ def remove_all(directory: VolumeDirectory) -> None:
 
 def entries(folder: int) -> list[str]:
     """The names in a volume that belong to its data."""
-    return [name for name in os.listdir(folder) if not name.startswith(STAGING_PREFIX)]
+    return [name for name in os.listdir(folder) if not is_staging(name)]
 
 
 def check_empty(directory: VolumeDirectory) -> None:

@@ -33,7 +33,7 @@ from ...volume_worker import POLL_S, ROOM_S, MakeRoom, TakeTicket, Workers
 #: Seconds to wait for a machine's answer.
 ANSWER_S = POLL_S + 4.0
 #: Steps that may take minutes with many files, and count as advancing for as long as their machine answers.
-_UNMEASURED = ("measure", "find", "finish", "switch", "empty")
+_UNMEASURED = ("measure", "measure-freed", "hold", "find", "finish", "switch", "empty")
 
 
 class VolumeWork:
@@ -172,19 +172,21 @@ class VolumeWork:
         self._operation = replace(operation, snapshot_id=found.snapshot, total_bytes=found.size)
         await self._step(target, volume, "prepare", Room(0, replaces=True, is_private=volume in operation.private))
         await self._require_room()  # Reading may take hours, so the estimate is tried first.
+        await self._step(target, volume, "hold")
         needed = await self._step(target, volume, "read-through")
         self._operation = replace(self._operation, total_bytes=needed.size)
         return replace(self._operation, growth=max(0, needed.size - await self._require_room()))
 
-    async def _require_room(self) -> int:
-        """Raise an error unless the backup fits once the volume is empty. Return the bytes that it has now."""
+    async def _require_room(self, way_back_bytes: int = 0) -> int:
+        """Raise an error unless the backup and the way back each fit into the empty volume. Return what that frees."""
         operation = self._operation
-        present = (await self._step(operation.target, operation.volume, "measure")).size
-        await self._make_room(operation.volume, operation.total_bytes + operation.promised_bytes - present)
+        freed = (await self._step(operation.target, operation.volume, "measure-freed")).size
+        needed = max(operation.total_bytes, way_back_bytes)
+        await self._make_room(operation.volume, needed + operation.promised_bytes - freed)
         space = (await self._workers.inspect(operation.target, operation.volume)).space
-        if problem := _emptying.lack_of_room(operation, present, space.free):
+        if problem := _emptying.lack_of_room(operation, freed, space.free, way_back_bytes):
             raise VolumeError(problem)
-        return present
+        return freed
 
     async def _save(self) -> VolumeOperation:
         """Back up the data that is about to be deleted, and return the operation with the way back to it."""
@@ -192,12 +194,14 @@ class VolumeWork:
         way_back = operation.way_back
         if way_back in operation.notes:  # A held operation repeats this phase, while others use the room already.
             return operation
+        saved = Progress()
         if operation.saves:
             saved = await self._step(operation.target, operation.volume, "save")
             if saved.warning:
                 raise VolumeError(_emptying.about_failed_backup(saved.warning))
-            way_back = way_back or _emptying.way_back(operation.volume, saved.snapshot)
-        await self._require_room()  # The repository may be on the same disk.
+            way_back = way_back or _emptying.way_back(operation, saved.snapshot)
+        await self._step(operation.target, operation.volume, "hold")  # A deletion may have begun before the first.
+        await self._require_room(saved.size)  # The repository may be on the same disk.
         return replace(operation, way_back=way_back, notes=(*operation.notes, way_back))
 
     async def _prepare(self, volume: str, room: Room) -> Progress:

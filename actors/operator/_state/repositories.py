@@ -18,6 +18,7 @@ from kernel.errors import BadRequest, Failed, Missing, code_of
 from kernel.ports import VolumeError
 
 from ...backups.repositories import open_repository
+from ...leader.scheduling.inventory import volume_operations
 from ...pace import Pace
 from ...replica.window import scan
 from ...volume_worker import Workers
@@ -84,7 +85,7 @@ def known_repository(fleet: FleetMirror, volume: str) -> str:
 
 def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
     """Return the repository that was named, or else the one that the volume is backed up to."""
-    address = given or known_repository(fleet, volume)
+    address = _with_password(fleet, given) or known_repository(fleet, volume)
     if not address:
         raise Missing(f"no backups of {volume} are set up in this cluster: name the repository")
     try:
@@ -93,6 +94,12 @@ def repository_of(fleet: FleetMirror, volume: str, given: str) -> str:
     except ValueError as error:
         raise BadRequest(without_password(str(error))) from None
     return address
+
+
+def _with_password(fleet: FleetMirror, shown: str) -> str:
+    """Complete an address that a restore has printed without its password, so that its undo runs as printed."""
+    used = (operation.repository for operation in reversed(volume_operations(fleet.items)) if "***@" in shown)
+    return next((address for address in used if without_password(address) == shown), shown)
 
 
 def _has_old_restic(fleet: FleetMirror) -> bool:

@@ -47,7 +47,7 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from msgspec.structs import replace
@@ -66,6 +66,7 @@ from fleet.deploy.stops import long_grace_periods
 from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase
 from fleet.unitfile import secrets
+from fleet.volumes._emptying import undo_command
 from fleet.volumes.operations import STOP_WAIT_S
 from kernel.errors import ArgosyError, Failed
 
@@ -130,15 +131,13 @@ class _Restore:
         self._inventory = self._opened.inventory
         #: When :meth:`_supply` last stored anything, on the monotonic clock. At first, that is long ago.
         self._supplied_at = -GRACE_S - 1
-        #: Whether the former data of some volume was kept, so that the restore can be undone.
-        self._has_kept_data = False
 
     def carry_out(self) -> int:
         """Take the steps, and return the number of the release that has begun, or 0 with ``--data-only``."""
         self._settle_operations(math.inf if self._request.in_place else STOP_WAIT_S)
         try:
             if self._are_volumes_refilled():
-                return self._begin_release()
+                return self._begin_release(self._request.emptying)
             checked = self._check()
             self._supply()
             self._fetch_images(checked)
@@ -160,7 +159,7 @@ class _Restore:
         try:
             for operation in operations:
                 self._await_volume(operation, checked.is_rebuild)
-            return self._begin_release()
+            return self._begin_release(operations)
         except ArgosyError as error:
             with suppress(Failed):  # Whether the data is mixed is only known once the other operations have ended.
                 self._settle_operations(STOP_WAIT_S)
@@ -303,7 +302,6 @@ class _Restore:
         """Note whether a finished operation has kept the former data, and log its warnings."""
         volume = operation.volume
         if operation.kept_as:
-            self._has_kept_data = True
             undo_command = f"argosy volume restore {volume} --snapshot {operation.kept_as}"
             logger.info("%s is restored; '%s' brings its former data back", volume, undo_command)
         if not operation.empties:  # Otherwise they were logged before anything was deleted.
@@ -319,16 +317,37 @@ class _Restore:
             if warning:  # The operation knows only the id of its own part, which 'argosy app backups' does not list.
                 logger.warning("warning: %s: %s", volume, warning.replace(part.id[:8], self._backup.id[:8]))
 
-    def _begin_release(self) -> int:
+    def _begin_release(self, operation_ids: Sequence[str]) -> int:
         """Begin the backup's release and return its number, or return 0 with ``--data-only`` (step 7)."""
-        if not self._request.starts_release:
+        restored = [self._operation(operation_id) for operation_id in operation_ids]
+        live = 0
+        if self._request.after_release and self._request.in_place:
+            live = answer(self._session, app_verbs.STATUS(self._name), app_verbs.AppProgress).release
+        number = 0
+        if self._request.starts_release:
+            self._supply()
+            begin = verbs.RELEASE(self._name, self._inventory.contents, self._inventory.commit)
+            number = answer(self._session, begin, int)
+        else:
             logger.info("%s stays stopped; 'argosy app deploy' starts it", self._name)
-            return 0
-        self._supply()
-        number = answer(self._session, verbs.RELEASE(self._name, self._inventory.contents, self._inventory.commit), int)
-        if self._has_kept_data and self._request.after_release:
-            logger.info("'%s' undoes the whole restore", way_back.command(self._name, before=number))
+        if self._request.after_release and (undo := _undo(self._name, restored, live, number)):
+            logger.info("'%s' undoes the whole restore", undo)
         return number
+
+
+def _undo(name: str, restored: list[OperationRow], live: int, number: int) -> str:
+    """Return the command line that undoes a restore, if there is one. It began release ``number`` after ``live``."""
+    kept = [row for row in restored if row.kept_as]
+    emptied = [row for row in restored if row.empties]
+    rollback = way_back.command(name, [row.volume for row in emptied], number) if kept and number else ""
+    steps = list(filter(None, (undo_command(row.notes) for row in emptied)))
+    if not steps:
+        return "" if emptied else rollback
+    if not rollback:
+        steps += [f"argosy volume restore {row.volume} --snapshot {row.kept_as}" for row in kept]
+        rollback = f"argosy app rollback {name} --to {live}" if number and live else ""
+    confirmed = (f"{step} --yes" for step in (*steps, rollback) if step)
+    return " && ".join([f"argosy app stop {name}", *confirmed, f"argosy app start {name}"])
 
 
 def _obstacle(problem: str, names: list[str]) -> str:

@@ -115,11 +115,11 @@ def test_damage_is_reported_and_the_backup_is_whole(site, keep, repository):
     assert backup_problems(site) == []
 
 
-def test_a_restore_in_place_prints_its_way_back(site, keep, repository):
+def test_a_restore_in_place_prints_its_way_back(site, keep):
     keep.read("app", "echo mistake > /data/rows")
     said = keep.run(0, "restore", "--in-place")
     assert keep.read("app", "cat /data/rows") == "production"
-    command = said.partition("backed up, and 'argosy ")[2].partition("'")[0].replace("REPOSITORY", str(repository))
+    command = said.partition("backed up, and 'argosy ")[2].partition("'")[0]
     site.ok(f"--timeout={RELEASE_S}", *command.split())
     assert keep.read("app", "cat /data/rows") == "mistake"
     keep.run(0, "restore", "--in-place", "--no-keep")

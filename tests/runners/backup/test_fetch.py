@@ -11,22 +11,17 @@ import pytest
 
 from cli.commands.backups._fetch import save, target_of, write_archive
 from kernel.ports import VolumeError
-from runners.backup.dumps import Dumps
 
 from . import test_integrity
 from .machine import MIB, Machine, each_restic, machine, saved
+from .restoring import Restores
 
 __all__ = ["each_restic", "machine"]
 pytestmark = test_integrity.pytestmark
 
 
 def pieces(machine: Machine, path: str) -> Iterator[bytes]:
-    dumps = Dumps()
-    session = dumps.open_files(machine.repository, saved()[-1].id, path)
-    offset = 0
-    while piece := dumps.read(session, offset):
-        yield piece
-        offset += len(piece)
+    return Restores(machine).archive(saved()[-1].id, path)
 
 
 def fetch(machine: Machine, path: str) -> None:

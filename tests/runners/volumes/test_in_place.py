@@ -69,7 +69,7 @@ def restore_on_full_disk(base: Path) -> None:
     for number in range(100):
         (data / str(number)).write_bytes(os.urandom(41_000))
     saved = contents(data)
-    first = port.save(VOLUME, repository, "")
+    first = port.save(VOLUME, repository)
     needed = port.read_through(VOLUME, repository, first)
     assert 0 < needed - port.measure(VOLUME)[0] < 10 * 4096  # The directories need room, too.
 
@@ -79,8 +79,8 @@ def restore_on_full_disk(base: Path) -> None:
     with pytest.raises(VolumeError, match="0B are free"):
         port.prepare(VOLUME, "a", Room(needed, replaces=True))
     with pytest.raises(NotSaved, match="no space left"):
-        port.save(VOLUME, small, "")
-    second = port.save(VOLUME, repository, first)
+        port.save(VOLUME, small)
+    second = port.save(VOLUME, repository)
     with pytest.raises(ValueError, match="no complete backup"):
         backups.choose(port.snapshots(repository), VOLUME, "latest")
     restore(first, "a")
@@ -98,9 +98,9 @@ def restore_on_full_disk(base: Path) -> None:
 
     port.prepare(VOLUME, "c", Room(0, replaces=True))
     port.empty(VOLUME, "c")
-    assert port.save(VOLUME, repository, "") == ""
+    assert port.save(VOLUME, repository) == ""
     (data / "folder").mkdir()
-    assert port.read_through(VOLUME, repository, port.save(VOLUME, repository, "")) < 10 * 4096
+    assert port.read_through(VOLUME, repository, port.save(VOLUME, repository)) < 10 * 4096
 
 
 if __name__ == "__main__":

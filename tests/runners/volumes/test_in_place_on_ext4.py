@@ -40,7 +40,7 @@ class Disk:
         self.port.snapshots(self.repository, create=True)
 
     def save(self) -> str:
-        return self.port.save(VOLUME, self.repository, "")
+        return self.port.save(VOLUME, self.repository)
 
     def contents(self) -> dict[Path, int]:
         return {path: path.lstat().st_size for path in self.data.rglob("*") if not path.is_dir()}
@@ -53,7 +53,7 @@ class Disk:
         """Check the room as the leader does."""
         self.port.prepare(VOLUME, "a", Room(0, replaces=True))
         needed = self.port.read_through(VOLUME, self.repository, snapshot)
-        return needed - self.port.measure(VOLUME)[0] - self.port.space(VOLUME).free
+        return needed - self.port.freed_bytes(VOLUME) - self.port.space(VOLUME).free
 
     def restore(self, snapshot: str) -> None:
         for _ in range(2):  # Each step may be repeated.

@@ -263,14 +263,14 @@ if os.geteuid() == 0:
     os.setresuid(1234, 1234, 1234)
     ctypes.CDLL(None).prctl(4, 1)  # PR_SET_DUMPABLE: /proc/self/fd is its own again
 volume = "/var/lib/shop"
-target.prepare(volume, "op", Room(0, replaces=True))
+target.prepare(volume, "0123456789abcdef", Room(0, replaces=True))
 source.send(volume, "s")
-target.stage(volume, "op", "s")
+target.stage(volume, "0123456789abcdef", "s")
 while piece := source.read("s"):
     target.write("s", piece)
 target.finish("s")
-target.switch(volume, "op", True)
-target.clean(volume, "op")
+target.switch(volume, "0123456789abcdef", True)
+target.clean(volume, "0123456789abcdef")
 source.delete(volume)
 """
 

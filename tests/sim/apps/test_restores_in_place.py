@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator
 from typing import Any, NoReturn
 
 import pytest
 
+from actors.local import identity
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs
 from fleet.backups.volume_backups import BEFORE_RESTORE
@@ -45,6 +47,11 @@ def is_running(shell: Shell, unit: str = "shop-db.service") -> bool:
     return any(row["unit"] == unit and row["active"] == "active" for row in shell.ask("unit.list", {}))
 
 
+def run_as_printed(shell: Shell, line: str) -> None:
+    for command in line.split(" && "):
+        shell.ok(*shlex.split(command)[1:])
+
+
 def leave_free(patch: pytest.MonkeyPatch, free: int) -> None:
     patch.setattr(SimVolumes, "space", lambda *_: Space(1000, free))
 
@@ -58,11 +65,11 @@ def test_the_error_names_the_option_and_the_printed_command_undoes_it(shell: She
     case.restored("latest", "--in-place", "--no-keep")
     assert case.disk == {DATA: b"saved rows"} and ways_back(shell) == [b"today"]
     assert "files before a restore" in shell.ok("volume", "backups", DATA, REPOSITORY)
-    shell.ok(*said.split("'argosy ")[-1].split("'")[0].replace("REPOSITORY", REPOSITORY).split())
+    run_as_printed(shell, said.split("'")[-2])
     assert case.disk == {DATA: b"today"}
 
 
-@pytest.mark.parametrize("fault", ["read_through", "save", "room"])
+@pytest.mark.parametrize("fault", ["hold", "read_through", "save", "room"])
 def test_a_failed_preparation_deletes_nothing(shell: Shell, monkeypatch, fault: str) -> None:
     case = VolumeCase(shell)
     if fault == "room":
@@ -145,6 +152,15 @@ def test_it_goes_on_after_a_power_cut(shell: Shell, monkeypatch, step: str) -> N
     assert case.disk == {DATA: b"saved rows"} and is_running(shell) and set(ways_back(shell)) == {b"today"}
 
 
+def test_an_older_machine_prevents_it(shell: Shell, monkeypatch) -> None:
+    case = VolumeCase(shell)
+    monkeypatch.setattr(identity, "VERSION", "0.11.0")
+    shell.fleet.machines[1].crash(power=False)
+    shell.fleet.machines[1].start()
+    until(shell, lambda: "0.11.0" in {row["argosy"] for row in shell.ask("machine.list", {})})
+    assert "0.12.0" in case.restore("aaaa", "--in-place").output and case.disk == {DATA: b"today"}
+
+
 def test_no_volume_of_an_application_is_emptied_before_all_are_saved(shell: Shell, monkeypatch, caplog) -> None:
     case = Case(shell, monkeypatch)
     case.back_up(FILES)
@@ -154,6 +170,28 @@ def test_no_volume_of_an_application_is_emptied_before_all_are_saved(shell: Shel
     case.run()
     assert seen == [([b"present"] * len(NAMES),) * 2] and caplog.text.count("former data is backed up") == len(NAMES)
     case.await_running_with(b"saved")
+
+
+def test_one_line_undoes_the_restore_of_an_application(shell: Shell, monkeypatch, caplog) -> None:
+    caplog.set_level("INFO", "argosy.backup")
+    case = Case(shell, monkeypatch)
+    case.back_up(FILES)
+    case.request("--in-place")
+    case.run()
+    case.await_running_with(b"saved")
+    (line,) = re.findall(r"'(.*)' undoes the whole restore", caplog.text)
+    run_as_printed(shell, line)
+    case.await_running_with(b"present")
+
+
+def test_the_undo_hides_the_password_of_an_address_and_runs_all_the_same(shell: Shell) -> None:
+    case = VolumeCase(shell)
+    address = "rest:https://me:hunter2@backups.example/"
+    shell.fleet.repositories[address] = shell.fleet.repositories.pop(REPOSITORY)
+    said = shell.run("volume", "restore", DATA, address, "--snapshot", "aaaa", "--in-place").output
+    assert "hunter2" not in said
+    run_as_printed(shell, said.split("'")[-2])
+    assert case.disk == {DATA: b"today"}
 
 
 def test_a_canceled_restore_starts_the_application_on_its_data(shell: Shell, monkeypatch) -> None:

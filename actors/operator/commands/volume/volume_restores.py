@@ -23,6 +23,7 @@ from fleet.storage import snapshots
 from fleet.storage.ledger import Ledger
 from fleet.storage.snapshots import VolumeSnapshot
 from fleet.storage.volumes import ReplicatedVolume
+from fleet.version import HOLDS_BACKUPS, require
 from fleet.volumes import _emptying, kept
 from fleet.volumes.kept import Kept
 from fleet.volumes.operations import is_in_place
@@ -102,6 +103,7 @@ def _with_emptying(
         if args.application:
             return draft
         raise BadRequest("--in-place restores a backup into a local volume on the machine that has it; leave it out")
+    require(HOLDS_BACKUPS, fleet.machines().values())  # An older machine would delete the backup that it needs.
     others = inventory.volume_operations(fleet.items)
     app = fleet.find(AppRecord, APPS, args.application) if args.application else None
     way_back = ""
