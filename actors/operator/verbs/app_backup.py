@@ -7,12 +7,14 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from fleet.apps.records import Commit, Contents, Window
+from fleet.backups._changes import Changes
 from fleet.backups._history import BackupHistory
 from fleet.backups.catalog import AppBackup
 from fleet.backups.jobs import PAUSE_S_MAX
 from fleet.backups.manifest import Inventory
 from fleet.backups.policy import PolicyChange, Takeover
 from fleet.records import StorageChoice
+from fleet.version import KEEPS_RELEASE, Since
 
 from ...blobs.pieces import Position
 from ..arguments import Arguments, UnitArguments
@@ -51,7 +53,7 @@ class RestoreArguments(RepositoryArguments, frozen=True):
     no_keep: bool = False
     old_routes: bool = False
     in_place: bool = False
-    keep_release: bool = False
+    keep_release: Annotated[bool, Since(KEEPS_RELEASE)] = False
 
 
 class KeepImagesArguments(RepositoryArguments, frozen=True):
@@ -202,6 +204,7 @@ RESTORE = Verb("app.restore", RestoreArguments).answering(Task)
 TASK = Verb("app.backup-task", UnitArguments).answering(Task)
 
 INVENTORY = Verb("app.backup-inventory", AppArguments)
+CHANGES = Verb("app.backup-changes", AppArguments).answering(Changes)
 NOTE_HISTORY = Verb("app.backup-history", HistoryArguments)
 READ_FILE = Verb("app.backup-file", FileArguments)
 READ_LAYER = Verb("app.backup-layer", LayerArguments)

@@ -7,10 +7,14 @@ holds the release with its files and secrets, and names the parts. The steps are
 2. Save the images that the repository lacks.
 3. If there are several replicated volumes, snapshot them all in the storage during one pause. This is the *moment*.
 4. Run a *capture* on each machine with volumes: a service that saves them (see ``runners/backup/job.py``).
-5. Read the inventory again. If another release has begun, the data may not fit the saved one, so return to step 1.
+5. If a release or a restore began before the data was captured, it may not fit the release, so return to step 1.
+   One that began during the upload does no harm.
 6. Save the manifest. The backup exists from this point on, and not before.
 7. Check the repository if that is due, and delete the backups that have expired.
 8. Tell the cluster how far back the remaining backups reach, and what this one has cost.
+
+A run that cannot make its backup during a restore is *skipped*: it stops its own service, which so neither succeeds nor
+fails. One that has made it leaves out step 7, which could delete the backup that is being restored.
 
 No step writes to a volume or stops the application. A run never resumes an earlier one, but begins at step 1. A crash
 or a power cut leaves this behind:
@@ -33,6 +37,7 @@ A restic that was killed also leaves its lock in the repository, so each run fir
 from __future__ import annotations
 
 import logging
+import math
 import time
 from contextlib import suppress
 from functools import partial
@@ -47,7 +52,8 @@ from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import BackupMoment, Task
 from actors.storage import moments
 from actors.volume_worker import ROOM_S
-from fleet.backups import catalog, tasks
+from fleet.backups import _changes, catalog, tasks
+from fleet.backups._changes import Changes
 from fleet.backups._history import BackupCost, cost_of, summary
 from fleet.backups._known_repositories import key_of_address
 from fleet.backups.catalog import IMAGE, MANIFEST, AppBackup
@@ -100,17 +106,36 @@ def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
     try:
         add_backup()
     except (Failed, VolumeError) as error:
+        if _is_restoring(session, task):
+            return _skip(session, task, unit)
         was_repaired = upkeep.repairs_cause(task.rules, str(error))
         if not was_repaired and not (task.is_frequent and upkeep.makes_room(task.rules, is_own, str(error))):
             raise
         add_backup()
-    flaw = upkeep.after_backup(task.rules, is_own, add_backup, task.is_frequent)
+    flaw = (
+        None if _is_restoring(session, task) else upkeep.after_backup(task.rules, is_own, add_backup, task.is_frequent)
+    )
     if was_repaired and flaw is not Flaw.DAMAGED:
         flaw = Flaw.REPAIRED
     backup, cost = backups[-1]
     if unit == tasks.backup_unit(task.application):
         _report_history(session, task, cost)
     return exit_status(_why_unsafe(backup), flaw)
+
+
+def _is_restoring(session: ClientSession, task: BackupTask) -> bool:
+    """Return whether the application is known to be in a restore."""
+    with suppress(Failed):
+        return answer(session, verbs.CHANGES(task.application), Changes).is_restoring
+    return False
+
+
+def _skip(session: ClientSession, task: BackupTask, unit: str) -> int:
+    """Stop this service, so that its run counts neither as a backup nor as a failure."""
+    logger.info("the backup is skipped, because %s is being restored", task.application)
+    with suppress(KeyboardInterrupt):  # That is the stop signal.
+        session.call(unit_verbs.STOP([unit], no_block=True))
+    return 0
 
 
 def _report_history(session: ClientSession, task: BackupTask, cost: BackupCost | None) -> None:
@@ -174,15 +199,18 @@ class _Attempt:
         self._attempt_tag = f"argosy-app-backup={uuid4().hex}"
         self._began = 0.0
         self._moment_s = 0.0
+        #: When the snapshots of the moment were known to exist, in seconds since 1970.
+        self._moment_taken = math.inf
 
     def cost_of(self, backup: AppBackup) -> BackupCost | None:
         """Return the cost of the backup that :meth:`make` has just returned, if it is known."""
         return cost_of(backup, time.monotonic() - self._began, self._moment_s)
 
     def make(self) -> AppBackup | None:
-        """Make the backup and return it. Return None, without saving a manifest, if another release has begun."""
+        """Make the backup and return it. Return None, without a manifest, if the data may not fit the release."""
         wait(lambda: "" if self._read_inventory() else "the application is still being deployed", DEPLOYMENT_S)
         self._began = time.monotonic()
+        before = self._read_changes()
         inventory = self._read_inventory()
         if inventory is None:
             return None
@@ -191,11 +219,12 @@ class _Attempt:
         self._save_images(inventory)
         is_apart = self._save_volumes(inventory)
 
-        inventory_after = self._read_inventory()
-        if inventory_after is None or inventory_after.release != inventory.release:
+        parts = self._find_parts(inventory)
+        after = self._read_changes()
+        instants = (self._captured_by(part, inventory) for part in parts if part.volume != IMAGE and not part.dump)
+        if not _changes.precede(instants, _changes.first_since(before, after)):
             return None
-        failed_migration = inventory.failed_migration or inventory_after.failed_migration
-        self._save_manifest(manifest, inventory, is_apart, failed_migration)
+        self._save_manifest(manifest, inventory, parts, is_apart, after.ways_back)
         _log_caveats(inventory)
         return self._find_backup()
 
@@ -205,6 +234,9 @@ class _Attempt:
         """Return what the backup must save, or None while a release is being deployed."""
         reply = self._session.call(verbs.INVENTORY(self._task.application))
         return msgspec.convert(reply, Inventory) if reply is not None else None
+
+    def _read_changes(self) -> Changes:
+        return answer(self._session, verbs.CHANGES(self._task.application), Changes)
 
     def _build_manifest(self, inventory: Inventory) -> Manifest:
         """Read the shipped files and the secrets into a manifest, which stays in memory until step 6."""
@@ -240,6 +272,7 @@ class _Attempt:
         began = time.monotonic()
         moment = self._take_moment(replicated)
         self._moment_s = time.monotonic() - began
+        self._moment_taken = time.time()
         # A capture deletes the snapshots that it has read. Those of the other volumes must be dropped here.
         unread_volumes = replicated
         try:
@@ -338,20 +371,30 @@ class _Attempt:
             for number in count(1):
                 self._session.call(unit_verbs.DESTROY([tasks.capture_unit(self._unit, number)], no_block=True))
 
+    def _captured_by(self, part: Snapshot, inventory: Inventory) -> float:
+        """Return a time after which no write has entered the files of a volume's part."""
+        if part.unsafe:  # It may have been read during the whole upload.
+            return math.inf
+        if any(tag.startswith(MOMENT_TAG) for tag in part.tags):
+            return self._moment_taken
+        is_replicated = part.volume in inventory.settings.replicated  # Its time is from before its snapshot.
+        return part.time + (moments.longest_s(self._task.max_pause) if is_replicated else 0.0)
+
     # -- saving the manifest (step 6) --------------------------------------------------------------
 
-    def _save_manifest(self, manifest: bytes, inventory: Inventory, is_apart: bool, failed_migration: int) -> None:
+    def _save_manifest(
+        self, manifest: bytes, inventory: Inventory, parts: list[Snapshot], is_apart: bool, ways_back: list[str]
+    ) -> None:
         """Save the manifest with tags that name the parts, which turns them into a backup."""
-        parts = self._find_parts(inventory)
         tags = catalog.manifest_tags(inventory.release, parts, omits_data=bool(inventory.omitted), is_apart=is_apart)
-        if failed_migration:
+        if failed_migration := inventory.failed_migration:
             tags.append(catalog.migration_tag(failed_migration))
             logger.warning(
                 "warning: the backup is marked, because the migration of release %d has failed", failed_migration
             )
         logger.info("saving release %d, with its files and secrets", inventory.release)
         tags += [f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()]
-        tags += map(catalog.way_back_tag, inventory.ways_back)
+        tags += map(catalog.way_back_tag, ways_back)
         self._save_stream(MANIFEST, lambda: [manifest], tags)
 
     def _find_parts(self, inventory: Inventory) -> list[Snapshot]:

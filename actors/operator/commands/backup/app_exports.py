@@ -17,6 +17,7 @@ from fleet.apps import way_back
 from fleet.apps.project import scoped
 from fleet.apps.records import Contents
 from fleet.backups import image_tags, storage
+from fleet.backups._changes import Changes
 from fleet.backups.manifest import Image, Inventory
 from fleet.conflicts import Kind, Request
 from fleet.files.records import piece_key
@@ -32,6 +33,7 @@ from kernel.findings import Findings, Question
 from ....blobs.kinds import LAYER
 from ....blobs.pieces import Piece
 from ....images.messages import UNAVAILABLE
+from ....leader.scheduling.inventory import volume_operations
 from ....leader.volumes import storage_ledger
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
@@ -50,7 +52,7 @@ from ...verbs import blob
 from ...verbs import volume as volume_verbs
 from ...verbs.app import AppArguments
 from ...verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
-from . import app_settings, app_trust
+from . import app_settings, app_tasks, app_trust
 
 
 async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
@@ -62,10 +64,21 @@ async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
     settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
     beyond = await app_trust.in_another_cluster(call, args.name, saved, await specs_of(call, saved.contents))
     record = find_app(call.fleet, args.name)
+    return replace(saved, settings=settings, beyond=beyond, failed_migration=record.failed_migration)
+
+
+async def show_changes(call: Call, args: AppArguments) -> Changes:
+    """Return the releases and restores of an application, by which a backup judges what it has captured."""
+    await catch_up(call, args.name)
+    await call.actor.events_taken()
+    record = find_app(call.fleet, args.name)
     undoable = way_back.alternatives(record, call.wall())
-    ways_back = [release.backed_up for release in record.releases if release.backed_up and release.number in undoable]
-    migration = record.failed_migration
-    return replace(saved, settings=settings, beyond=beyond, failed_migration=migration, ways_back=ways_back)
+    return Changes(
+        releases={release.number: release.began for release in record.releases},
+        restores={one.id: one.began for one in volume_operations(call.fleet.items) if one.application == args.name},
+        is_restoring=app_tasks.is_restoring(call.fleet, args.name),
+        ways_back=[one.backed_up for one in record.releases if one.backed_up and one.number in undoable],
+    )
 
 
 async def live_inventory(call: Call, name: str) -> Inventory:
