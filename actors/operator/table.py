@@ -283,6 +283,7 @@ _ROWS = (
     _define(app_backup_verbs.RESTORE, ADMINISTER, app_backups.restore),
     _define(app_backup_verbs.TASK, ADMINISTER, app_tasks.show, is_logged=False),
     _define(app_backup_verbs.INVENTORY, ADMINISTER, app_exports.show_inventory, is_logged=False),
+    _define(app_backup_verbs.CHANGES, ADMINISTER, app_exports.show_changes, is_logged=False),
     _define(app_backup_verbs.NOTE_HISTORY, ADMINISTER, _backup_histories.note_history, is_logged=False),
     _define(app_backup_verbs.READ_FILE, ADMINISTER, app_exports.read_file, is_logged=False),
     _define(app_backup_verbs.READ_LAYER, ADMINISTER, app_exports.read_layer, is_logged=False),

@@ -137,6 +137,10 @@ def test_a_database_is_converted_migrated_backed_up_and_converted_back(site: Sit
     deploy(site, "delete from t")
     assert shell(site, "cat /uploads/picture") == "edited"
 
+    assert "its data from before a restore" in site.argosy("volume", "localize", DATA).stderr
+    for row in site.json("volume", "snapshots", DATA):
+        if row["snapshot"].startswith("before-restore"):
+            site.ok("volume", "snapshots", DATA, "--delete", row["snapshot"])
     site.ok("volume", "localize", DATA)
     shell(site, "pg_amcheck --install-missing postgres")
     assert rows(site) == 1000

@@ -72,7 +72,7 @@ class Shop(Hosts):
         return [name for name in os.listdir(self.data(machine).parent) if name.endswith("shop")]
 
     def row(self) -> dict:
-        [row] = self.json("volume", "list")
+        [row] = (row for row in self.json("volume", "list") if row["state"] != "left")
         return row
 
     def failure(self, *words: str) -> str:

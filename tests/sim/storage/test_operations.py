@@ -144,6 +144,13 @@ def test_another_machine_rolls_back_the_restore_of_a_lost_one(site: Site, kind: 
     assert (stored.data, site.last().reason) == (ROWS, f"{machine} was lost")
 
 
+def test_a_conversion_does_not_delete_the_data_from_before_a_restore(site: Site) -> None:
+    site.replicate()
+    kept = site.begin("restore")["kept_as"]
+    site.end()
+    assert f"--delete {kept}" in site.refused("localize")
+
+
 def test_a_restore_can_be_undone(site: Site) -> None:
     site.start("block")
     kept = site.begin("restore")["kept_as"]

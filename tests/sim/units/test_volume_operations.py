@@ -128,7 +128,7 @@ def check_outcome(here: Site, kind: str) -> VolumeOperation:
     assert here.data() == {**kept, end[0]: {VOLUME: end[1], **replaced}}, operation
     assert here.where("db") == end[0]
     assert set(here.starts) <= {("a1", ROWS), end} and here.starts[-1:] in ([], [end])
-    [row] = here.fleet.do("volume.list")
+    [row] = (row for row in here.fleet.do("volume.list") if row["state"] != "left")
     assert (row["machine"], row["state"], row["units"]) == (end[0], "ready", ["db.service"])
     return operation
 
@@ -271,7 +271,7 @@ def test_listings_show_an_operation_and_other_commands_wait_for_it() -> None:
         here._seen = ("a1", rows)
         here.move()
         here.wait(lambda: here.operations()[-1].done_bytes)
-        [row] = here.fleet.do("volume.list")
+        [row] = (row for row in here.fleet.do("volume.list") if row["state"] != "left")
         assert (row["state"], row["moving_to"]) == ("moving", "a2")
         assert re.fullmatch(r"move to a2: copying, \d+B of 680B, \d+B/s, 0:00:\d\d left", row["operation"])
         assert row["copy"]["total_bytes"] == 680 and row["copy"]["rate"] and row["copy"]["seconds_left"]
