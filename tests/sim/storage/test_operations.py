@@ -145,9 +145,9 @@ def test_another_machine_rolls_back_the_restore_of_a_lost_one(site: Site, kind: 
 
 
 def test_a_conversion_does_not_delete_the_data_from_before_a_restore(site: Site) -> None:
-    site.replicate()
+    site.start("block")
     kept = site.begin("restore")["kept_as"]
-    site.end()
+    assert site.outcome()[2] == BACKUP
     assert f"--delete {kept}" in site.refused("localize")
 
 
