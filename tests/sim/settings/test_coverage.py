@@ -168,8 +168,8 @@ VERBS = {
         cluster.costs cluster.release-brake lock.allow release.rollback
         lock.release machine.cancel-reboots machine.drain machine.end-grace machine.reboot machine.undrain notify.test
         release.halt release.pause release.resume release.rollout unit.reload unit.restart unit.restart-rolling
-        unit.start unit.stop volume.begin volume.cancel volume.copy volume.delete volume.delete-snapshot volume.finish
-        volume.forget volume.import volume.import-piece volume.init-repository volume.move volume.repair
+        unit.start unit.stop volume.cancel volume.delete volume.delete-snapshot
+        volume.forget volume.import volume.import-piece volume.init-repository volume.repair
         volume.restore volume.start-move app.evict-preview app.open-preview app.remove-preview
     """,
     "a step of a backup, a restore, a clone or a rebuild": """
@@ -189,13 +189,13 @@ VERBS = {
         cluster.snapshot file.compare file.written image.layers image.resolve image.show image.unused image.volumes
         machine.exposure machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
-        network.further-units secret.users unit.newer-settings unit.overlaps
+        secret.users unit.newer-settings
         volume.backups volume.open-dump volume.open-files volume.path volume.plan-restore volume.read-dump
     """,
 }
 #: The sections whose keys are options of their parent's command, with the prefix of those options.
 _PREFIXED = {model.IngressSettings: {"acme": model.AcmeSettings, "floating": model.FloatingSettings}}
-_OF_ONE_CALL = {"as_json", "no_block", "yes", "new_repository", "preview"}
+_OF_ONE_CALL = {"as_json", "no_block", "verbose", "yes", "new_repository", "preview"}
 
 
 def unaccounted(names, section, renamed: str, left_out: str) -> set[str]:
