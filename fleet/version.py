@@ -57,10 +57,10 @@ class Since:
         self.feature = feature
 
 
-KEEPS_RELEASE = Feature("0.12.0", Scope.VOTERS, "'app restore --keep-release'")
 # The table of features: one constant for each, such as ``NAME = Feature("0.12.0", Scope.ALL, "what it does")``.
 # Empty it at each release, because the hosts that lack them can no longer be in the cluster.
 HOLDS_BACKUPS = Feature("0.12.0", Scope.ALL, "a restore with --in-place")
+KEEPS_RELEASE = Feature("0.12.0", Scope.VOTERS, "'app restore --keep-release'")
 
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))

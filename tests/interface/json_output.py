@@ -111,10 +111,10 @@ registry list
 volume list
 volume show /var/lib/db
 volume backups /var/lib/db /backups
-volume restore /var/lib/db /backups --overwrite
 volume move /var/lib/db m2
 volume move /var/lib/db m3 --no-block
 volume cancel /var/lib/db
+volume restore /var/lib/db /backups --overwrite
 unit unload db
 volume forget /var/lib/db
 kv put /key value
