@@ -43,7 +43,8 @@ def secret() -> None:
 def secret_set(session: ClientSession, name: str, file: Path | None, force: bool = False) -> None:
     """Store a secret from standard input or a file.
 
-    It is stored byte for byte.  Units get it at their next start.
+    It is stored byte for byte, but restic-password is trimmed as restic trims a password file.
+    Units get it at their next start.
     """
     value = file.read_bytes() if file is not None else sys.stdin.buffer.read()
     arguments = secret_verbs.SetArguments(name=name, value=value, force=force, confirms=True)

@@ -18,6 +18,7 @@ from .._url_passwords import password_in, scrubbed
 from ..unitfile.dialect import Dialect, dialect_of, marked
 from . import policy as backup_policy
 from . import timers as backup_timers
+from .passwords import as_used
 from .policy import Candidate, Policy
 
 #: The prefix of the tag that marks a backup from the maintenance window of a failed release, with its number.
@@ -114,9 +115,7 @@ def secrets_of(address: str) -> dict[str, str]:
 def opened(address: str, secrets: Mapping[str, bytes]) -> Repository:
     """A repository with its credentials; ``secrets``: the values of those that :func:`secrets_of` names."""
     variables = secrets_of(address).items()
-    return Repository(
-        address, {variable: secrets[name].decode(errors="replace").rstrip("\n") for name, variable in variables}
-    )
+    return Repository(address, {variable: as_used(secrets[name]) for name, variable in variables})
 
 
 def read_only(repository: Repository) -> Repository:

@@ -49,6 +49,7 @@ class Advice(NamedTuple):
 
 ADVICE = {
     "no-backup-password": Advice(Cost.NO_BACKUP_POSSIBLE, "Backups have no password yet."),
+    "invisible-password": Advice(Cost.LOST_DATA, "The password of backups has invisible characters."),
     "in-memory": Advice(Cost.LOST_DATA, "A reboot would erase a host path or a repository."),
     "no-backup": Advice(Cost.LOST_DATA, "A volume or a host path has no scheduled backup."),
     "left-copy": Advice(Cost.LOST_DATA, "A machine has a volume's data from before a restore on another machine."),

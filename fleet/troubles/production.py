@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from ..backups import passwords
 from ..backups.volume_backups import PASSWORD
 from .report import Check, Problem, some
 from .trouble import argosy, deploy_again
@@ -40,6 +41,21 @@ NO_HEARTBEAT = Problem(
     remedy="Give it the ping URL of an outside monitor, such as Healthchecks or Uptime Kuma",
     fix=argosy("notify", "heartbeat", "PING_URL"),
 )
+
+
+def invisible_password(password: str) -> Problem:
+    """The stored password of backups has invisible characters.  The problem shows only those."""
+    before, after = ("".join(f"\\{byte:03o}" for byte in text.encode()) for text in passwords.around(password))
+    return Problem(
+        check=Check.BACKUPS,
+        id="invisible-password",
+        summary=f"the password of backups has invisible characters ({passwords.about_invisible(password)})",
+        reason="restic does not open the repositories with the password that you can see",
+        remedy="Write the visible password into a new file, add it to each repository with "
+        f"""RESTIC_PASSWORD="$(printf '{before}%s{after}' "$(cat PASSWORD_FILE)")" """
+        "restic -r REPOSITORY key add --new-password-file PASSWORD_FILE, and then store it",
+        fix=argosy("secret", "set", PASSWORD, "--file", "PASSWORD_FILE"),
+    )
 
 
 def no_cluster_backup(repository: str) -> Problem:

@@ -26,7 +26,7 @@ from kernel.ports import VolumeError
 
 from ..restic._proxy import routed
 from ..restic.listing import more_connections
-from ..restic.process import Check, Restic, Result, Source, require_restic
+from ..restic.process import PARTIAL, Check, Restic, Result, Source, require_restic
 from ..restic.reads import Reader
 from ..storage.lineage import read_lineage
 from ..volumes.restic import (
@@ -53,14 +53,13 @@ NOT_REMOVED = re.compile(
     r"Remove\(<(?!lock)\w+/\w+>\).*(403|[Ff]orbidden|[Dd]enied|not permitted)|unable to remove (?!lock)"
 )
 #: A line in which restic says that a file system or an object store is full, unless that is its temporary folder.
-#: The words do not count as part of a path or a host name.
+#: The words do not count as part of a path or a host name.  SFTP has no code for a quota, only "Failure".
 FULL = re.compile(
     r"restic: (?!.*restic-temp-pack).*(?<!\S)[^\s/]*"
-    r"(no space left|quota|insufficient storage|storage ?full|minimum free|cap exceeded)(?![^\s/]*/|[\w-]*\.\w)",
+    r"(no space left|quota|insufficient storage|storage ?full|minimum free|cap exceeded|SSH_FX_FAILURE)"
+    r"(?![^\s/]*/|[\w-]*\.\w)",
     re.IGNORECASE,
 )
-#: restic's exit status if it has left files out.
-_PARTIAL = 3
 
 
 def restic() -> Restic:
@@ -136,7 +135,7 @@ def save_files(folder: str, options: Sequence[str], check: Check = lambda: None)
     The backup counts only once the caller has noted :attr:`Fact.PROVED` about it.
     """
     arguments = [*options, f"--tag={AWAITS_PROOF_TAG}", *staging_exclusions(folder), "."]
-    snapshot, result = _save(arguments, folder=folder, check=check, tolerated=_PARTIAL)
+    snapshot, result = _save(arguments, folder=folder, check=check, tolerated=PARTIAL)
     if unread := _about_unread(result):
         try:
             note_fact(snapshot, Fact.INCOMPLETE)

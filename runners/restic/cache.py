@@ -1,4 +1,4 @@
-"""The copies of snapshot files in restic's cache, which keeps each as ``REPOSITORY/snapshots/ab/abcd...``.
+"""restic's cache, and the copies of snapshot files that it keeps as ``REPOSITORY/snapshots/ab/abcd...``.
 
 The cache only saves time, so no function here raises an error.
 """
@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import glob
 import os
+import re
 import shutil
-from collections.abc import Set
+from collections.abc import Mapping, Set
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,7 +19,7 @@ _SHARED = "/var/cache/restic"
 _PRIVATE = "restic-cache"
 #: The disk space that one cached snapshot takes.
 _SNAPSHOT_BYTES = 4096
-#: The disk space that a listing leaves free.
+#: The disk space that the cache leaves free.
 _RESERVE_BYTES = 64 * 2**20
 #: Files with other names are still being written.
 _ID_CHARS = 64
@@ -35,6 +36,19 @@ def choose(base: Path | None, snapshots: int) -> Path | None:
             if has_room and os.access(folder, os.W_OK):
                 return folder.absolute()
     return None
+
+
+def is_short(environment: Mapping[str, str]) -> bool:
+    """Return whether the cache that these variables name is short of room."""
+    with suppress(OSError):
+        return shutil.disk_usage(environment.get("RESTIC_CACHE_DIR", "")).free < _RESERVE_BYTES
+    return False
+
+
+def is_full(environment: Mapping[str, str], errors: str) -> bool:
+    """Return whether restic says that it is full.  Version 0.14 ignores that, and later ones retry for 15 minutes."""
+    folder = environment.get("RESTIC_CACHE_DIR", "")
+    return bool(folder and re.search(rf"{re.escape(folder)}/.*(no space left|quota exceeded)", errors))
 
 
 def count(cache: Path, ids: Set[str]) -> int:

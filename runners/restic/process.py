@@ -17,16 +17,18 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import IO, NamedTuple
 
 import msgspec
 
 from fleet._url_passwords import scrubbed
+from fleet.backups.passwords import EXACT
 from fleet.backups.volume_backups import PASSWORD, READ_ONLY
 from kernel.ports import VolumeError
 
-from . import _temporary, locks
+from . import _spellings, _temporary, cache, locks
 
 logger = logging.getLogger("argosy.backup")
 
@@ -40,6 +42,10 @@ _UNLOCK_S = 20.0
 #: The bytes of restic's standard error that are read from each of its ends, and the characters of it in an error.
 _STDERR_BYTES_MAX = 512 * 1024
 _MESSAGE_CHARS_MAX = 600
+#: Seconds to try a password.
+_OPEN_S = 20.0
+#: The status of a backup that has left files out.
+PARTIAL = 3
 #: The status of a command that was not waited for.
 TIMED_OUT = 124
 _LOCKED = "already locked"
@@ -78,7 +84,7 @@ class Result(NamedTuple):
     def message(self) -> str:
         """Why it has failed, in one line."""
         text = " ".join(self.errors.split())[-_MESSAGE_CHARS_MAX:]
-        remedy = f"; the secret {PASSWORD} must be that of the repository" if "wrong password" in text else ""
+        remedy = f"; the secret {PASSWORD} must be that of the repository" if _spellings.WRONG in text else ""
         if "unsupported repository version" in text:
             remedy = "; this machine's restic is too old for the repository; install 0.14 or later in /usr/local/bin"
         return f"restic: {text or f'exit status {self.status}'}{remedy}"
@@ -151,7 +157,7 @@ class Restic:
 
     def __init__(self, environment: Mapping[str, str], base: Path | None, options: Sequence[str] = ()) -> None:
         """``base``: the host's directory; ``options``: for every command."""
-        self.environment = environment
+        self._environment = environment
         self.address = environment.get("RESTIC_REPOSITORY", "")
         #: seconds for which :meth:`reading` waits for a lock
         self.reader_wait_s = READER_WAIT_S
@@ -159,7 +165,14 @@ class Restic:
         self.has_passed_lock = False
         self._holders = base / locks.FOLDER if base is not None else None
         self._options = options
+        if cache.is_short(environment):
+            self._options = [*options, "--no-cache"]
         self._is_read_only = READ_ONLY in environment
+
+    @property
+    def environment(self) -> Mapping[str, str]:
+        """Its variables, with the spelling of the password that is known to work."""
+        return _spellings.remembered(self._environment)
 
     def version(self) -> tuple[int, int]:
         """The first two numbers of restic's version."""
@@ -206,6 +219,33 @@ class Restic:
         ``gives_up`` matches the errors that restic should not spend minutes retrying.  After those, at the
         monotonic time ``deadline``, or once ``is_stalled`` says so, the status is :data:`TIMED_OUT`.
         """
+        once = partial(self._attempt, arguments, folder, check, source, gives_up, deadline, is_stalled)
+        result = once()
+        return once() if result.status not in (0, PARTIAL) and self._adapts_to(result.errors) else result
+
+    def _adapts_to(self, errors: str) -> bool:
+        """Return whether a command may succeed now, with another spelling of the password or without the cache."""
+
+        def opens(environment: Mapping[str, str]) -> bool:
+            restic = Restic({**environment, EXACT: "1"}, None, ["--no-cache"])
+            return not restic.attempt(["cat", "config", "--no-lock"], deadline=time.monotonic() + _OPEN_S).status
+
+        if _spellings.WRONG in errors:
+            return _spellings.search(self._environment, opens)
+        if is_full := cache.is_full(self._environment, errors):
+            self._options = [*self._options, "--no-cache"]
+        return is_full
+
+    def _attempt(
+        self,
+        arguments: Sequence[str],
+        folder: str,
+        check: Check,
+        source: Source,
+        gives_up: re.Pattern[str] | None,
+        deadline: float,
+        is_stalled: Callable[[Call], bool],
+    ) -> Result:
         with tempfile.TemporaryFile(dir=_temporary.substitute()) as output, ExitStack() as files:
             ours, theirs = map(files.enter_context, socket.socketpair())
             # restic inherits both ends, so only shutdown(2) ends its input: the death of this process does not
@@ -213,7 +253,9 @@ class Restic:
                 theirs.close()
                 _send(source, ours)
                 while call.process.poll() is None and time.monotonic() < deadline:
-                    if is_stalled(call) or (gives_up is not None and gives_up.search(call.errors())):
+                    errors = call.errors()
+                    is_hopeless = gives_up is not None and gives_up.search(errors)
+                    if is_stalled(call) or is_hopeless or cache.is_full(self._environment, errors):
                         break
                     check()
                     with suppress(subprocess.TimeoutExpired):
@@ -229,6 +271,15 @@ class Restic:
 
         It goes without a lock if the repository is read-only or full, stays locked, or must not be written to.
         """
+        with self._reading(arguments, check) as call:
+            if not self._adapts_to(call.errors()):
+                yield call
+                return
+        with self._reading(arguments, check) as call:
+            yield call
+
+    @contextmanager
+    def _reading(self, arguments: Sequence[str], check: Check) -> Iterator[Call]:
         arguments = [*arguments, "--quiet"]  # Or restic 0.16 and later announce a lock on standard output.
         deadline = time.monotonic() + self.reader_wait_s
         attempts = 0

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import Counter
 
 from brain.store import Item
+from fleet.backups.volume_backups import PASSWORD
 from fleet.ingress.certificates import SECRETS_PREFIX
 from fleet.notify.records import SECRETS_PREFIX as NOTIFY_PREFIX
-from fleet.records import SECRETS, name_in
+from fleet.records import SECRETS, key_of, name_in
 from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
@@ -21,6 +22,12 @@ from ..fleet_mirror import FleetMirror
 
 #: Seconds for a request about keys, which goes to all voters.
 KEYS_S = 15.0
+
+
+async def backup_password(call: Call, linearizable: bool = True) -> bytes | None:
+    """Return the password of backups, as :func:`readable_value` does."""
+    item = await call.read(lambda store: store.live.get(key_of(SECRETS, PASSWORD)), linearizable=linearizable)
+    return await readable_value(call, PASSWORD, item)
 
 
 async def readable_value(call: Call, name: str, item: Item | None) -> bytes | None:

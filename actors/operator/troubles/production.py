@@ -7,6 +7,7 @@ from fleet.apps.clones import isolation
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS
 from fleet.apps.rehearsals.records import Purpose
+from fleet.backups import passwords
 from fleet.backups import volume_backups as backups
 from fleet.backups.tasks import BackupTask, backup_unit
 from fleet.cluster.voters import FIRST_VOTERS
@@ -20,6 +21,7 @@ from fleet.troubles.report import PROBLEMS_MAX, Problem
 from .._state.app_records import rehearsals_of
 from .._state.app_services import stored_specs
 from .._state.repositories import is_scheduled
+from .._state.secrets import backup_password
 from ..call import Call
 from . import equipment, survival
 from .image_machines import boots_image
@@ -36,6 +38,10 @@ async def missing(call: Call, services: Services, lacks_backups: bool) -> list[P
     names = [services.application] if services.application else sorted(name_in(APPS, key) for key in fleet.items(APPS))
     applications = [name for name in names if key_of(CLONES, name) not in fleet.items(CLONES)]
     found = [production.NO_PASSWORD] if _PASSWORD not in present and (applications or lacks_backups) else []
+    if _PASSWORD in present and call.is_administrator:
+        password = passwords.as_used(await backup_password(call, linearizable=False) or b"")
+        if passwords.about_invisible(password):
+            found.append(production.invisible_password(password))
     if not services.application:
         found += _engine_settings.problems(fleet.machines().values())
     if not applications:

@@ -13,7 +13,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import writers
 from kernel.backups import Snapshot
 
-from ..compose.projects import project, refusal, spec, volume
+from ..compose.projects import notes, project, refusal, spec, volume
 
 CONTAINER, PROCESS = "[Container]\nImage=a.test/a\n", "[Service]\nExecStart=/bin/app\n"
 TWO = {"volumes": [volume("db"), volume("uploads")]}
@@ -48,6 +48,14 @@ def test_a_dump_replaces_one_volume_and_its_command_stays_as_it_was_written() ->
     db, uploads = found.volumes
     assert writers.of(found, db, is_up=True).dump == ("/bin/sh", "-c", command)
     assert not writers.of(found, uploads, is_up=True).dump and not writers.of(found, db, is_up=False).dump
+
+
+@pytest.mark.parametrize(
+    ("command", "text"), [("d | gzip", "restic compresses"), ("(d) | gzip", "backups save the files too")]
+)
+def test_a_pipe_gets_a_warning_and_its_unit_stays_the_same(command: str, text: str) -> None:
+    found = project({"web": TWO | {"x-argosy": {"dump": command, "dump_of": "/db"}}}, volumes=DECLARED)
+    assert text in notes(found) and spec(found).dump_command == ("/bin/sh", "-c", command)
 
 
 @pytest.mark.parametrize(

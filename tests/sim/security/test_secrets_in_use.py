@@ -187,3 +187,23 @@ def test_the_password_of_known_backups_changes_only_if_it_opens_them(shell, monk
     assert change("old").exit_code == 0, "an unchanged value is not tried"
     assert change("new").exit_code == change("other", "--force").exit_code == 0
     shell.ok("secret", "delete", "restic-password", "--force")
+
+
+def test_the_password_of_backups_is_stored_as_its_owner_sees_it(shell, monkeypatch):
+    def open_repository(_, repository, create=False):
+        used.append(repository.variables["RESTIC_PASSWORD"])
+        return []
+
+    def store(value, *options):
+        return shell.run("secret", "set", "restic-password", *options, stdin=value)
+
+    used = []
+    monkeypatch.setattr(SimVolumes, "snapshots", open_repository)
+    assert store(b"\xef\xbb\xbfpass 7\r\n").exit_code == 0
+    shell.ask("cluster.backup", {"repository": "rest:https://backups.test/"})
+    assert set(used) == {"pass 7"} and "invisible" not in shell.run("doctor", "--json").stdout
+    refused = store(b"pass 7\t\n")
+    assert refused.exit_code == 1 and "a tab" in refused.output
+    assert store(b"pass 7\t\n", "--force").exit_code == store(b"pass 7\t\n").exit_code == 0
+    found = shell.run("doctor", "--json").stdout
+    assert "invisible-password" in found and "key add" in found and "pass 7" not in found

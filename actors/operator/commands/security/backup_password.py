@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from fleet._url_passwords import without_password
+from fleet.backups import passwords
 from fleet.backups import volume_backups as backups
 from fleet.backups.volume_backups import PASSWORD
 from fleet.records import SECRETS, VOLUMES, key_of, names_in
 from fleet.troubles.report import some
 from kernel._defects import report_if_defect
+from kernel.backups import Repository
 from kernel.errors import Failed
 
 from ....backups.repositories import open_repository
 from ..._state.repositories import addresses_by_service, sample_on
+from ..._state.secrets import backup_password
 from ...call import Call
 
 
@@ -25,11 +28,35 @@ async def check_deletion(call: Call) -> None:
         )
 
 
-async def check_change(call: Call, password: bytes) -> None:
-    """Raise :class:`Failed` unless a new password opens every repository to which backups are set up."""
+async def accepted(call: Call, given: bytes, force: bool) -> bytes:
+    """Return what to store for a password file, or raise :class:`Failed`.
+
+    The stored password stays as it is, because repositories may need its invisible bytes.
+    """
+    stored = await backup_password(call)
+    if given == stored:
+        return given
+    try:
+        password = passwords.cleaned(given)
+    except ValueError as error:
+        if force:
+            return given
+        raise Failed(
+            f"{PASSWORD} was not stored: {error}. Remove them, or add --force if a repository was made with them"
+        ) from None
+    if not password:
+        raise Failed(f"{PASSWORD} was not stored: the file has no visible character")
+    if not force and stored not in (None, password):
+        await _check_change(call, password)
+    return password
+
+
+async def _check_change(call: Call, password: bytes) -> None:
+    """Raise :class:`Failed` unless exactly this password opens every repository to which backups are set up."""
     for address, machine in await _repositories(call):
         try:
-            await sample_on(call, machine, await open_repository(call.actor, address, {PASSWORD: password}))
+            repository = await open_repository(call.actor, address, {PASSWORD: password})
+            await sample_on(call, machine, Repository(address, repository.variables | {passwords.EXACT: "1"}))
         except Exception as error:  # A repository that cannot be tried may well become unreadable, too.
             report_if_defect(error)
             shown = without_password(address)

@@ -47,8 +47,8 @@ async def put(call: Call, args: SetArguments) -> bool:
         await _change_login(call, args, {"username": args.username, "password": args.password})
         return True
     await check_value(call, name, value)
-    if name == PASSWORD and not args.force and await _replaces_value(call, name, value):
-        await backup_password.check_change(call, value)
+    if name == PASSWORD:
+        value = await backup_password.accepted(call, value, args.force)
     own_version = secrets.version_of(name, await call.ask(keys_actor(call), Fingerprint(name, value), KEYS_S))
     steps = [await encrypted_put(call, name, value)]
     restored = await call.read(partial(secret_repairs.versions_to_restore, name))
@@ -64,11 +64,6 @@ async def put(call: Call, args: SetArguments) -> bool:
 async def encrypted_put(call: Call, name: str, value: bytes) -> Operation:
     """Return the step that stores a secret, or a version of one."""
     return commands.put(key_of(SECRETS, name), await call.ask(keys_actor(call), Encrypt(name, value), KEYS_S))
-
-
-async def _replaces_value(call: Call, name: str, value: bytes) -> bool:
-    item = await call.read(lambda store: store.live.get(key_of(SECRETS, name)))
-    return await readable_value(call, name, item) not in (None, value)
 
 
 async def _change_login(call: Call, args: SecretArguments, login: Login | None) -> None:
