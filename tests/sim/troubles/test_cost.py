@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from actors.operator import pace
+from actors import pace
 from actors.operator._state import _pages
 from actors.operator.command import Command
 from actors.operator.commands.monitoring import pages, troubles

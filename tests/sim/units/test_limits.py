@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from actors.operator import fleet_view, pace
+from actors import pace
+from actors.operator import fleet_view
 from actors.operator._changes import edits
 from actors.operator._state import units
 from actors.operator.command import Command

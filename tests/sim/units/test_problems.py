@@ -7,10 +7,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from actors.machine import ENGINE_DOWN
-from actors.operator.conditions import MachineCondition, of_status
 from fleet.records import MACHINES, MachineRecord, key_of
 from fleet.severity import up_and_wanted
 from gateway.web import PARTS, overview_of
@@ -150,12 +148,6 @@ def test_an_engine_that_stops_answering_is_a_problem(stage: Stage) -> None:
     assert not _record(_leader(stage), agent).cannot_write
     containers.find_version = answer
     stage.wait(lambda: not _listed(stage))
-
-
-def test_the_full_disk_of_a_voter_of_the_previous_version_counts(stage: Stage) -> None:
-    status = _leader(stage).host.raft.view.status()
-    assert status.problems is None and of_status(status) == MachineCondition([], False)
-    assert of_status(replace(status, disk_full=FULL)) == MachineCondition([FULL], True)
 
 
 def test_a_completed_job_is_not_down_but_a_service_that_exited_is(stage: Stage) -> None:

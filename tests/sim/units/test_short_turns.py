@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from actors.operator import fleet_view, pace
+from actors import pace
+from actors.operator import fleet_view
 from actors.operator._changes import edits
 from actors.operator.command import Command
 from actors.operator.commands.monitoring import pages

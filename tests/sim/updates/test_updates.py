@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.store_client import to_json
-from actors.update import updater
 from fleet.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES
 from fleet.updates import release
 from kernel.sim import Faults, World
@@ -578,11 +577,8 @@ def test_two_machines_never_reboot_at_once_even_if_they_crash(world: World, tmp_
         removed.add(holder["machine"])
 
 
-def test_users_and_metrics_block_only_their_machine(
-    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_users_and_metrics_block_only_their_machine(world: World, tmp_path: Path) -> None:
     """A login blocks one machine, and a query with a result blocks all; after the grant it releases the lock."""
-    monkeypatch.setattr(updater, "DRAIN_RETRY_S", 10.0)
     stage, publisher = updatable(world, tmp_path)
     publisher.publish("2.0", 1)
     stage.fleet.do("release.policy", policy={"block_queries": ["http://prometheus:9090 bad"]})
