@@ -187,6 +187,7 @@ WORKS: dict[str, Work] = {
     "small-cluster": small_cluster.small_cluster,
     "regressions": regressions.regressions,
     "since-fastest": regressions.since_fastest,
+    "since-previous": regressions.since_previous,
     "tell": actors.tell,
     "start": actors.start,
     "shim": shims.shim,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.previous import FORMAT_0_3, version_of
+from tests.previous import FORMAT_0_3, PREVIOUS, version_of
 
 from . import losses, v2_api
 from .hosts import ArgosyCluster
@@ -50,18 +50,28 @@ def regressions(lab: Lab) -> list[Row]:
 
 def since_fastest(lab: Lab) -> list[Row]:
     """The store of this tree, that of the compiled 0.3.0 and etcd in turn. Small losses add up over releases."""
+    return _beside_compiled(lab, FORMAT_0_3, 1 - _LOSS_MAX)
+
+
+def since_previous(lab: Lab) -> list[Row]:
+    """The same with the previous release, compiled for its own Python."""
+    return _beside_compiled(lab, PREVIOUS, 1.0)
+
+
+def _beside_compiled(lab: Lab, commit: str, goal: float) -> list[Row]:
     lab.need("wrk", "etcd")
-    fastest = compiled_release(FORMAT_0_3)
-    peer = f"Argosy {version_of(fastest)}"
+    release = compiled_release(commit)
+    version = version_of(release)
+    peer = f"Argosy {version}"
     works = [(work, _CONNECTIONS) for work in _LOADS] + [("v2 PUT 256 B", 1)]
-    with _running(lab, ROOT) as ours, _running(lab, fastest) as theirs:
+    with _running(lab, ROOT) as ours, _running(lab, release) as theirs:
         clusters = {"argosy": ours, v2_api.PEER: lab.etcd, peer: theirs}
         rows = []
         for work, connections in works:
             script, query = _LOADS[work]
             urls = {name: cluster.url(cluster.leader()) for name, cluster in clusters.items()}
             loads = v2_api.take_turns(lab, urls, script, connections, query, _TURNS, _LOAD_S)
-            rows.append(v2_api.compare(f"{work}, c={connections}, beside 0.3.0", loads, peer, 1 - _LOSS_MAX))
+            rows.append(v2_api.compare(f"{work}, c={connections}, beside {version}", loads, peer, goal))
             rows.append(v2_api.compare(f"{work}, c={connections}, beside etcd", loads, v2_api.PEER, None))
         return rows
 
