@@ -146,6 +146,7 @@ volume replicate /var/lib/db
 volume resize /var/lib/db 10G
 volume restore /var/lib/db /backups
 volume snapshots /var/lib/db
+volume snapshots /var/lib/db --delete {kept}
 volume localize /var/lib/db
 storage disable
 storage connect --monitor 127.0.0.1 --key-file ceph.key --pool p --size 1G
@@ -249,6 +250,8 @@ def collect() -> list[str]:
             name = next((name for name in commands if f"{text} ".startswith(f"{name} ")), None)
             result = shell.run(*shlex.split(text), *(["--json"] if name else []), cwd=folder, stdin=b"hunter2")
             assert bool(result.exit_code) == line.startswith("!"), f"argosy {text}: {result.output}"
+            if text == "volume snapshots /var/lib/db":
+                values["kept"] = json.loads(result.stdout)[-1]["snapshot"]
             if not text.endswith("--no-block") and not text.startswith("release"):  # these are caught under way
                 shell.world.run(2.0 if text.startswith("volume") else 0.2)  # their cleanup takes longer
             if name:
