@@ -43,6 +43,7 @@ class Inventory(Struct, frozen=True):
     failed_migration: int = 0  # the release whose maintenance window is still open
     commit: Commit | None = None
     architectures: dict[str, str] = {}  # by volume, that of the machine which had it
+    ways_back: list[str] = []  # the backups that ``app rollback --data`` can restore
 
 
 class _Header(Struct, frozen=True):

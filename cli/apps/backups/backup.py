@@ -47,6 +47,7 @@ from uuid import uuid4
 import msgspec
 
 from actors.operator.arguments import UnitFile
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app_backup import BackupMoment, Task
@@ -236,7 +237,14 @@ class _Attempt:
         return msgspec.convert(reply, Inventory) if reply is not None else None
 
     def _read_changes(self) -> Changes:
-        return answer(self._session, verbs.CHANGES(self._task.application), Changes)
+        try:
+            return answer(self._session, verbs.CHANGES(self._task.application), Changes)
+        except Failed as error:
+            if not is_unknown_verb(error):
+                raise
+        # A voter of 0.11.0 does not tell when a release began, so any new one discards the backup.
+        live = self._read_inventory()
+        return Changes({live.release if live else 0: 0.0}, {}, False, live.ways_back if live else [])
 
     def _build_manifest(self, inventory: Inventory) -> Manifest:
         """Read the shipped files and the secrets into a manifest, which stays in memory until step 6."""

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from actors.operator.verb import unknown_verb
 from actors.operator.verbs import app_backup as verbs
 from cli.apps.backups.backup import back_up
 from cli.apps.backups.restore import restore
@@ -19,6 +20,7 @@ from fleet.ingress.records import ROUTES, RouteRecord
 from kernel.backups import Snapshot
 from kernel.sim import Faults, World
 from runners.sim.processes import SimHandle
+from transport.errors import RemoteError
 
 from ..files.site import stored, until
 from ..ingress.edge import Edge
@@ -90,6 +92,21 @@ def test_a_capture_belongs_to_the_release_that_was_live_when_it_was_made(shop, a
     shop.during_upload(release, after_s)
     shop.back_up()
     assert shop.backups() == [saved]
+
+
+@pytest.mark.parametrize(("release", "saved"), [("", 1), ("2", 2)])
+def test_a_backup_works_through_a_voter_of_the_previous_version(shop, monkeypatch, release, saved):
+    ask = PatientSession.try_ask
+
+    def ask_previous(session, verb, *args, **arguments):
+        if verb == verbs.CHANGES.name:
+            raise RemoteError("bad_request", str(unknown_verb(verb, "0.11.0")))
+        return ask(session, verb, *args, **arguments)
+
+    monkeypatch.setattr(PatientSession, "try_ask", ask_previous)
+    shop.during_upload(lambda: release and shop.deploy(release))
+    shop.back_up()
+    assert shop.backups() == [(saved, b"first")]
 
 
 def test_a_gap_in_the_history_leaves_the_first_change_unknown():

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from brain.store import Store, prefix_end
 from fleet.apps import way_back
 from fleet.apps.project import scoped
-from fleet.apps.records import Contents
+from fleet.apps.records import AppRecord, Contents
 from fleet.backups import image_tags, storage
 from fleet.backups._changes import Changes
 from fleet.backups.manifest import Image, Inventory
@@ -64,7 +64,8 @@ async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
     settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
     beyond = await app_trust.in_another_cluster(call, args.name, saved, await specs_of(call, saved.contents))
     record = find_app(call.fleet, args.name)
-    return replace(saved, settings=settings, beyond=beyond, failed_migration=record.failed_migration)
+    migration, ways_back = record.failed_migration, _ways_back(record, call.wall())
+    return replace(saved, settings=settings, beyond=beyond, failed_migration=migration, ways_back=ways_back)
 
 
 async def show_changes(call: Call, args: AppArguments) -> Changes:
@@ -72,13 +73,17 @@ async def show_changes(call: Call, args: AppArguments) -> Changes:
     await catch_up(call, args.name)
     await call.actor.events_taken()
     record = find_app(call.fleet, args.name)
-    undoable = way_back.alternatives(record, call.wall())
     return Changes(
         releases={release.number: release.began for release in record.releases},
         restores={one.id: one.began for one in volume_operations(call.fleet.items) if one.application == args.name},
         is_restoring=app_tasks.is_restoring(call.fleet, args.name),
-        ways_back=[one.backed_up for one in record.releases if one.backed_up and one.number in undoable],
+        ways_back=_ways_back(record, call.wall()),
     )
+
+
+def _ways_back(record: AppRecord, now: float) -> list[str]:
+    undoable = way_back.alternatives(record, now)
+    return [one.backed_up for one in record.releases if one.backed_up and one.number in undoable]
 
 
 async def live_inventory(call: Call, name: str) -> Inventory:
