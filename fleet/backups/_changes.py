@@ -14,7 +14,8 @@ CLOCK_S = 5.0
 class Changes(Struct, frozen=True):
     """What may have changed an application's data, each with the time at which it began."""
 
-    releases: dict[int, float]
+    #: The number of each release, with its time. They are pairs, because a number cannot be a key in an answer.
+    releases: list[tuple[int, float]]
     #: The operations that restore its volumes, by their ids.
     restores: dict[str, float]
     is_restoring: bool
@@ -24,13 +25,14 @@ class Changes(Struct, frozen=True):
 
 def first_since(before: Changes, after: Changes) -> float:
     """Return when the first change between two readings began: infinite if none has, and 0 if that is not known."""
-    newest = max(before.releases)
-    later = [number for number in after.releases if number > newest]
-    is_history_whole = min(later) == newest + 1 if later else after.releases.get(newest) == before.releases[newest]
+    newest, newest_began = max(before.releases)
+    releases = dict(after.releases)
+    later = [number for number in releases if number > newest]
+    is_history_whole = min(later) == newest + 1 if later else releases.get(newest) == newest_began
     if not is_history_whole:
         return 0.0
     restores = (began for operation, began in after.restores.items() if operation not in before.restores)
-    return min((*(after.releases[number] for number in later), *restores), default=math.inf)
+    return min((*(releases[number] for number in later), *restores), default=math.inf)
 
 
 def precede(instants: Iterable[float], change: float) -> bool:

@@ -17,6 +17,7 @@ from cli.main import cli
 from cli.session import ClientSession
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
+from transport import codec
 from transport.errors import RemoteError
 
 from .fleet import Fleet
@@ -49,7 +50,10 @@ class Shell:
         return answers[0].value
 
     def ask(self, verb: str, args: dict[str, Any]) -> Any:
-        return self.send(FromUser("root", Command(verb, args)))
+        """A command's answer; raises ``ValueError`` if a real connection could not carry it."""
+        answer = self.send(FromUser("root", Command(verb, args)))
+        codec.pack(answer)
+        return answer
 
     def own_images(self, tags: list[str]) -> dict[str, Any]:
         """What the client's engine has; the engine of the machine that runs the tests is never asked."""

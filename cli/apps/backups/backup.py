@@ -244,7 +244,7 @@ class _Attempt:
                 raise
         # A voter of 0.11.0 does not tell when a release began, so any new one discards the backup.
         live = self._read_inventory()
-        return Changes({live.release if live else 0: 0.0}, {}, False, live.ways_back if live else [])
+        return Changes([(live.release if live else 0, 0.0)], {}, False, live.ways_back if live else [])
 
     def _build_manifest(self, inventory: Inventory) -> Manifest:
         """Read the shipped files and the secrets into a manifest, which stays in memory until step 6."""

@@ -110,7 +110,9 @@ def test_a_backup_works_through_a_voter_of_the_previous_version(shop, monkeypatc
 
 
 def test_a_gap_in_the_history_leaves_the_first_change_unknown():
-    before, trimmed, renewed = (Changes(one, {}, False, []) for one in ({1: 10.0}, {1: 10.0, 3: 90.0}, {1: 80.0}))
+    before, trimmed, renewed = (
+        Changes(list(one.items()), {}, False, []) for one in ({1: 10.0}, {1: 10.0, 3: 90.0}, {1: 80.0})
+    )
     assert first_since(before, trimmed) == first_since(before, renewed) == 0
 
 

@@ -74,7 +74,7 @@ async def show_changes(call: Call, args: AppArguments) -> Changes:
     await call.actor.events_taken()
     record = find_app(call.fleet, args.name)
     return Changes(
-        releases={release.number: release.began for release in record.releases},
+        releases=[(release.number, release.began) for release in record.releases],
         restores={one.id: one.began for one in volume_operations(call.fleet.items) if one.application == args.name},
         is_restoring=app_tasks.is_restoring(call.fleet, args.name),
         ways_back=_ways_back(record, call.wall()),
