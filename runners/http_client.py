@@ -53,6 +53,16 @@ class ContextAdapter(HTTPAdapter):
         """The base class would add certifi's authorities to the context."""
 
 
+class LenientAdapter(HTTPAdapter):
+    """Trusts the authorities that its session chooses, and verifies as :func:`client_context` does."""
+
+    def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
+        server, options = super().build_connection_pool_key_attributes(*args, **kwargs)
+        context = urllib3.util.create_urllib3_context()
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return server, {**options, "ssl_context": context}
+
+
 def environment_proxy(url: str) -> str:
     """Return the proxy for a URL by ``HTTP_PROXY``, ``HTTPS_PROXY`` and ``NO_PROXY``, or an empty string."""
     target = urlsplit(url)

@@ -11,6 +11,7 @@ from contextlib import redirect_stdout
 import msgspec
 
 from fleet.steering.ports import DNS_S, DnsJob
+from kernel import tls_trust
 
 from ..machine import priority
 from .dns_records import update
@@ -22,6 +23,7 @@ def main() -> None:
     signal.alarm(math.ceil(DNS_S) + 1)  # in case the host ends first
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # a core dump would hold the credentials
     priority.reset()
+    tls_trust.apply_to_libraries()
     with redirect_stdout(sys.stderr):
         result = update(job)
     sys.stdout.buffer.write(msgspec.json.encode(result))

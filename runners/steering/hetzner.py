@@ -15,6 +15,7 @@ from hcloud.servers import Server as HetznerServer
 from fleet.steering.ports import REQUEST_S, Account, Assignment, Obstacle, RateLimited, Server, SteeringError
 from fleet.version import VERSION
 
+from ..http_client import LenientAdapter
 from .clouds import Cloud, rejected_token, unknown_address
 
 _NAME = "Hetzner Cloud"
@@ -37,6 +38,7 @@ class Hetzner(Cloud):
         self._client._client._retry_max_retries = 0
         # Otherwise requests would send a password from root's ~/.netrc instead of the token.
         self._client._client._session.auth = lambda request: request
+        self._client._client._session.mount("https://", LenientAdapter())
 
     def assignments(self) -> list[Assignment]:
         with self._requests():

@@ -16,11 +16,16 @@ from cryptography import x509
 from cli.units.registry_login import LoginUnchecked, check_login
 from fleet.ingress.issuer import AcmeError
 from fleet.ingress.records import IngressConfig
+from fleet.steering.ports import Account, DnsJob, SteeringError
+from fleet.steering.records import DnsSettings, Election, Provider
 from kernel.tls_trust import client_context
 from runners.http_client import SlowAnswer, environment_proxy, fetch
 from runners.ingress import acme_client
 from runners.slots.reboot_blockers import query
+from runners.steering.providers import HostProviders
 from tests import pki
+
+from .steering.test_clouds import result
 
 LIMITS = {"seconds": 60, "bytes_max": 1000}
 SCALAR = b'{"status": "success", "data": {"resultType": "scalar", "result": [0, "1"]}}'
@@ -88,6 +93,25 @@ def test_the_variables_of_the_trust_store_count(private, tmp_path, monkeypatch, 
         fetch(private.url, **LIMITS)
     monkeypatch.setenv(variable, str(tmp_path / path))
     assert fetch(private.url, **LIMITS).body == SCALAR
+
+
+@pytest.mark.parametrize("provider", ["hetzner", "digitalocean", "powerdns"])
+def test_a_provider_may_have_a_private_authority_without_extensions(private, tmp_path, monkeypatch, provider):
+    def is_reached():
+        with suppress(SteeringError):  # The server's answer is not that of a provider.
+            if provider == "powerdns":
+                settings = DnsSettings(provider, "cluster", {"shop.example.test": "example.test"}, 60)
+                job = DnsJob(settings, f"auth_token=token\npdns_server={private.url}", ("203.0.113.1",))
+                result(HostProviders().update_records, job)
+            else:
+                election = Election(Provider(provider), "cluster", ("198.51.100.10",), private.url)
+                result(HostProviders().servers, Account(election, "token"))
+        return bool(private.seen)
+
+    assert not is_reached()
+    for variable in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"):
+        monkeypatch.setenv(variable, str(tmp_path / "trusted/root.pem"))
+    assert is_reached()
 
 
 def test_no_authority_is_added_to_a_context(private, tmp_path):
