@@ -18,7 +18,7 @@ from ..window import may_share
 from ..wording import counted
 from .broken_paths import REPAIR_LINK, REPAIR_LINK_OF_VOTERS
 from .equipment import NEW_MACHINE, NO_EQUIPMENT, OPEN_PORTS, Equipment
-from .machines import REGAIN_QUORUM, RESTART_HOST
+from .machines import INSTALL_PACKAGE, REGAIN_QUORUM, RESTART_HOST
 from .production import REPOSITORY
 from .report import Check, Problem, some
 from .trouble import Kind, Severity, argosy, deploy_again, id_of
@@ -148,7 +148,8 @@ def of_versions(machines: Sequence[MachineRecord]) -> list[Problem]:
         )
         if refused := [one.name for one in behind if not may_share(newest, one.argosy)]:
             reason += f"; hosts with {newest} refuse {some(refused)}, so install that version there directly"
-        return [_of_version("versions", summary, reason, bool(behind[0].slot))]
+        found = _of_version("versions", summary, reason, bool(behind[0].slot))
+        return [replace(found, remedy="Upgrade the refused machines first", fix=INSTALL_PACKAGE) if refused else found]
     with_slots = [machine for machine in machines if machine.slot and not machine.system_damaged]
     if differing := drift.find(with_slots):
         reason = some(f"{one.machine} {one.reason}" for one in differing)

@@ -23,6 +23,7 @@ NEARLY_FULL = _disk_limits.NEARLY_FULL
 _MIB = 1024 * 1024
 REGAIN_QUORUM = "Start or reconnect the voters. Use 'argosy cluster recover' only if a majority is permanently lost"
 FREE_SPACE = "Free space on that disk, or enlarge it. To remove all unused images, including recently pushed ones"
+INSTALL_PACKAGE = argosy("machine", "add", "HOST", "--package", "FILE")
 RESTART_HOST = "systemctl restart argosy"
 #: The problem of a machine with a record in ``STALLS``.
 STALLED = (
@@ -133,6 +134,8 @@ def _of_problem(machine: str, name: str, summary: str, reason: str, cannot_write
             fix="systemctl disable argosy && poweroff",
             fix_on="each old machine",
         )
+    if summary == ProblemCode.VERSION_REFUSED:
+        return replace(found, remedy="Install a version that the other machines accept", fix=INSTALL_PACKAGE)
     if summary == ProblemCode.LINK_BROKEN:
         return replace(found, remedy=broken_paths.REPAIR_LINK, fix=argosy("cluster", "status"))
     if summary == ProblemCode.REBOOT_WAITS:

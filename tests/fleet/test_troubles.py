@@ -261,3 +261,10 @@ def test_a_check_is_fine_only_if_all_of_it_was_made() -> None:
 def test_a_failure_before_the_main_process_has_a_reason() -> None:
     trouble = units.of_state(COPY, FAILED, NOW)
     assert trouble is not None and "ExecStartPre=" in trouble.reason
+
+
+def test_a_refused_version_is_repaired_on_the_old_machine() -> None:
+    """A restart of the voter that reports it would cost the quorum, because the refused one is missing already."""
+    (refusal,) = machines.of_problems("id", "m1", ["version refused: why"], False)
+    (gap,) = advice.of_versions([replace(MACHINE, argosy="0.12.0"), replace(MACHINE, name="a1", argosy="0.10.0")])
+    assert refusal.fix == gap.fix == "argosy machine add HOST --package FILE"
