@@ -18,6 +18,8 @@ HEAD_BYTES = 512
 _PIPE = re.compile(r"(?<!\|)\|(?!\|)")
 #: A command that goes on if its shell lacks the option.
 _OPTIONAL_PIPEFAIL = re.compile(r"pipefail[ )]*(2>|\|\|)")
+#: The quoted script of an inner shell, which does not inherit ``pipefail``, unless its own options set it.
+_INNER_SCRIPT = re.compile(r"""(?<!pipefail) (?:-[a-z]*c|--command)[ =]+('[^']*'|"(?:\\.|[^"\\])*")""", re.DOTALL)
 _SHELL = re.compile(r"(\S*/)?(a|ba|da)?sh -[a-z]*c")
 #: A command without control structures, in which no quoted ``|`` could be the pipe of another shell.
 _EXPANSION = r"""\$\([^()|'"`\\]*\)|\$\{[^{}|'"`\\]*\}|\$(?![({'])"""
@@ -45,6 +47,8 @@ class Checked(NamedTuple):
 def has_pipe(words: Sequence[str]) -> bool:
     """Whether a command may have a pipe, and does not see to ``pipefail`` itself."""
     text = " ".join(words)
+    if any(has_pipe([script[1:-1]]) for script in _INNER_SCRIPT.findall(text)):
+        return True
     return bool(_PIPE.search(text)) and ("pipefail" not in text or bool(_OPTIONAL_PIPEFAIL.search(text)))
 
 

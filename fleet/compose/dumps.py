@@ -12,7 +12,7 @@ _NO_COMPRESSION = "restic compresses the dump anyway, and can deduplicate it onl
 _ABOUT_PIPE = f"has a pipe, and fails if any program in it fails; {_NO_COMPRESSION}"
 _ABOUT_UNCHECKED_PIPE = (
     "has a pipe in which a failure would not be noticed, so backups save the files too; "
-    f"remove the pipe, or use 'set -o pipefail' in a shell that has it; {_NO_COMPRESSION}"
+    f"remove the pipe, or use 'set -o pipefail' in the shell that runs it, such as bash; {_NO_COMPRESSION}"
 )
 
 

@@ -58,6 +58,16 @@ def test_any_other_pipe_has_its_output_and_is_not_relied_on(shell, script):
     assert run(shell, script) == (0, "rows\n", False)
 
 
+@pytest.mark.parametrize("inner", ["sh -c 'false | cat'", 'bash -ec "false | cat"'])
+def test_pipefail_does_not_reach_an_inner_shell(inner):
+    assert run(["bash"], f"set -o pipefail; {inner}") == (0, "", False)
+
+
+@pytest.mark.parametrize("inner", ["bash -o pipefail -c 'false | cat'", "bash -c 'set -o pipefail; false | cat'"])
+def test_an_inner_shell_may_set_pipefail_itself(inner):
+    assert run(["dash"], inner) == (1, "", True)
+
+
 def test_pipefail_is_set_for_those_where_the_shell_has_it():
     assert run(["bash"], "(exit 4) | cat") == (4, "", False)
 
