@@ -86,6 +86,12 @@ def backup_unit(application: str, is_extra: bool = False) -> str:
     return f"backup.{application}.extra.service" if is_extra else f"backup.{application}.service"
 
 
+def application_of(unit: str) -> str:
+    """The application of a :func:`backup_unit`; empty for any other unit."""
+    match = re.fullmatch(r"backup\.([^.]+)(\.extra)?\.service", unit)
+    return match[1] if match else ""
+
+
 def backup_timer(application: str) -> str:
     """The timer of :func:`backup_unit`."""
     return f"backup.{application}.timer"

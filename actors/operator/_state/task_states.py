@@ -8,12 +8,14 @@ from ..fleet_mirror import FleetMirror
 from ..verbs.app_backup import Task
 from .units import finished_run
 
+STOPPED = "it was stopped"
+
 
 def task_of(fleet: FleetMirror, unit: str) -> Task:
     """Return the state of a job's present run. A job that was stopped or destroyed counts as failed."""
     record = fleet.unit(unit)
     if record is None or record.desired is not Desired.LAUNCHED:
-        return Task(unit, "failed", f"it was {'destroyed' if record is None else 'stopped'}")
+        return Task(unit, "failed", "it was destroyed" if record is None else STOPPED)
     if finished_run(fleet, unit, record) is not None:
         return Task(unit, "done")
     for state in fleet.states_of(unit).values():

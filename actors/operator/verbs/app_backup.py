@@ -79,6 +79,10 @@ class RestorePlan(Struct, frozen=True):
     window: Window | None = None  # the maintenance window that the restore opens
 
 
+#: The reason of a backup's :class:`Task` that has yielded to a restore.
+SKIPPED = "it was skipped, because the application is being restored"
+
+
 class Task(Struct, frozen=True):
     """The present run of a service that backs up or restores; ``since``: when the command began it.
 

@@ -381,7 +381,8 @@ def task_outcome(
         return Answer(msgspec.to_builtins(task), text, hint=f"{log} shows the progress")
     task = replace(_TaskFollower(session, task, undo, verbose).follow(), since=task.since, warnings=task.warnings)
     if task.state == "failed":
-        return Answer(msgspec.to_builtins(task), error=f"{task.unit} has failed ({task.reason})", status=FAILED)
+        outcome = "has made no backup" if task.reason == verbs.SKIPPED else "has failed"
+        return Answer(msgspec.to_builtins(task), error=f"{task.unit} {outcome} ({task.reason})", status=FAILED)
     return Answer(msgspec.to_builtins(task), text)
 
 

@@ -135,8 +135,28 @@ def test_a_backup_that_yields_to_a_restore_neither_fails_nor_succeeds(shop):
     shop.begin_restore()
     assert back_up(PatientSession(), shop.task(), "backup.shop.service") == 0
     shell.world.run(10)
-    assert shell.ask(verbs.TASK.name, {"unit": "backup.shop.service"})["reason"] == "it was stopped"
+    assert shell.ask(verbs.TASK.name, {"unit": "backup.shop.service"})["reason"] == verbs.SKIPPED
     assert len(shop.backups()) == 1 and "backup" not in str(shell.ask("troubles", {})["troubles"])
+
+
+@pytest.mark.parametrize(
+    ("is_restored", "outcome"), [(True, "has made no backup (it was skipped"), (False, "has failed (it was stopped)")]
+)
+def test_the_command_tells_a_skipped_backup_from_a_stopped_one(shop, is_restored, outcome):
+    shell = shop.shell
+    shop.back_up()
+
+    def stop_at_first_poll(verb, args):
+        if verb == verbs.TASK.name:
+            shell.relay = shell.ask
+            if is_restored:
+                shell.ask(verbs.RESTORE.name, {"name": "shop", "repository": ADDRESS})
+            shell.ask("unit.stop", {"units": [args["unit"]], "no_block": True})
+        return shell.ask(verb, args)
+
+    shell.relay = stop_at_first_poll
+    result = shell.run("app", "backup", "shop")
+    assert result.exit_code == 1 and outcome in result.output
 
 
 def test_one_command_starts_the_live_release_on_older_data_and_can_be_undone(shop):

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from brain import commands
 from fleet.apps.data_jobs import restore_unit
+from fleet.backups.tasks import application_of
 from fleet.conflicts import Request
 from fleet.records import UNITS, Desired, key_of
 from fleet.unitfile import parser
@@ -14,20 +15,22 @@ from kernel.errors import Failed
 from ....stored_units import new_record
 from ..._changes.admission import admit_and_commit
 from ..._changes.edits import check_files
-from ..._state.task_states import task_of
+from ..._state.task_states import STOPPED, task_of
 from ..._state.units import is_timer
 from ...arguments import FilesArguments, UnitArguments, UnitFile
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ...verbs.app_backup import Task
+from ...verbs.app_backup import SKIPPED, Task
 from ..unit.explanations import in_short
 
 
 async def show(call: Call, args: UnitArguments) -> Task:
-    """Return the state of a job's present run, with the reason if it is waiting."""
+    """Return the state of a job's present run, with the reason if it is waiting or was skipped."""
     await call.read(lambda store: None)
     await call.actor.events_taken()
     task = task_of(call.fleet, args.unit)
+    if task.reason == STOPPED and (name := application_of(args.unit)) and is_restoring(call.fleet, name):
+        return replace(task, reason=SKIPPED)
     if task.state == "waiting" and not task.reason:
         return replace(task, reason="".join(await in_short(call, [args.unit])))
     return task
