@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from ..records import VolumeOperation, VolumePhase
+from ..volumes._emptying import undo_command
 from . import volume_conversions as conversions
 from .records import AppRecord, Moment
 
@@ -54,3 +55,25 @@ def mark_after(record: AppRecord, restores: Sequence[VolumeOperation], data_only
         return mark if copies else None
     stopped_at = min(operation.since for operation in switched)
     return replace(mark or Moment(live=record.current, time=stopped_at, migration=record.damaged_by), copies=copies)
+
+
+def is_undone(record: AppRecord, operations: Sequence[VolumeOperation]) -> bool:
+    """Return whether each volume that a partial restore has changed has got its former data back.
+
+    ``operations`` are those of the application's volumes, the newest last.
+    """
+    mark = record.half_restored
+    if mark is None or follows_failed_rollback(record):
+        return False
+    changed: dict[str, VolumeOperation] = {}
+    returned: dict[str, bool] = {}
+    for operation in operations:
+        volume = operation.volume
+        is_done = operation.phase is VolumePhase.DONE
+        if is_switch(operation):
+            if operation.began > record.releases[-1].began and (operation.empties or is_done):
+                changed[volume], returned[volume] = operation, False
+        elif volume in changed and operation.kind == "restore" and operation.snapshot and is_done:
+            is_way_back = f"--snapshot {operation.snapshot[:8]} " in undo_command(changed[volume].notes)
+            returned[volume] = is_way_back or operation.snapshot == mark.copies.get(volume)
+    return bool(returned) and all(returned.values()) and mark.copies.keys() <= returned.keys()

@@ -77,6 +77,29 @@ class _Restore:
 
 
 @dataclass(frozen=True, slots=True)
+class _Undo:
+    """A half restored application, of which an operation restores a single volume."""
+
+    name: str
+    app: Item
+    operations: list[tuple[VolumeOperation, int]]  # those of its volumes, each with its revision, the newest last
+
+    def marking(self, ended: VolumeOperation) -> Transaction:
+        """Return what the end of an operation adds to its transaction: the last undo clears ``half_restored``."""
+        key = key_of(APPS, self.name)
+        guards = [commands.modified_at(key, self.app.mod)]
+        guards += [  # Two that end at once must not rely on each other.
+            commands.modified_at(key_of(VOLUME_OPERATIONS, other.id), revision)
+            for other, revision in self.operations
+            if not other.phase.is_over
+        ]
+        record = AppRecord.load(self.app.value)
+        if not partial_restores.is_undone(record, [ended if one.id == ended.id else one for one, _ in self.operations]):
+            return guards, []
+        return guards, [commands.put(key, replace(record, half_restored=None).dump())]
+
+
+@dataclass(frozen=True, slots=True)
 class Stored:
     """An operation and its facts, as of one revision."""
 
@@ -84,7 +107,7 @@ class Stored:
     facts: Facts
     items: dict[bytes, Item | None]  # the keys that a step may write
     room: storage_ledger.StoredLedger = field(default_factory=lambda: storage_ledger.StoredLedger(Ledger(), []))
-    restore: _Restore | None = None
+    restore: _Restore | _Undo | None = None
 
     def transaction(self, update: Update) -> Transaction:
         """Return the transaction that stores an update and its effects, unless a key has changed since the read."""
@@ -190,7 +213,7 @@ def read(store: Store, operation_id: str, now: float) -> Stored | None:
         is_abandoned=_is_abandoned(store, operation),
         grace_s=_grace_periods(store, {*known_units, *operation.units, *operation.dependents}) if is_stopping else 0.0,
     )
-    return Stored(operation, facts, items, room, _restore_of(store, operation))
+    return Stored(operation, facts, items, room, _restore_of(store, operation) or _undo_of(store, operation))
 
 
 def _restore_of(store: Store, operation: VolumeOperation) -> _Restore | None:
@@ -202,6 +225,21 @@ def _restore_of(store: Store, operation: VolumeOperation) -> _Restore | None:
     stored = ((VolumeOperation.load(item.value), item.mod) for _, item in _below(store, VOLUME_OPERATIONS))
     own = [(other, revision) for other, revision in stored if other.application == name]
     return _Restore(app, store.live.get(key_of(RESTORES, name)), sorted(own, key=lambda pair: pair[0].began))
+
+
+def _undo_of(store: Store, operation: VolumeOperation) -> _Undo | None:
+    """Return the half restored application to which the restore of a single volume may bring former data back."""
+    if operation.application or operation.kind != "restore" or operation.phase.is_over:
+        return None
+    stored = [(VolumeOperation.load(item.value), item.mod) for _, item in _below(store, VOLUME_OPERATIONS)]
+    stored.sort(key=lambda pair: pair[0].began)
+    switches = [other for other, _ in stored if partial_restores.is_switch(other)]
+    name = next((other.application for other in reversed(switches) if other.volume == operation.volume), "")
+    app = store.live.get(key_of(APPS, name)) if name else None
+    if app is None or AppRecord.load(app.value).half_restored is None:
+        return None
+    volumes = {other.volume for other in switches if other.application == name}
+    return _Undo(name, app, [(other, revision) for other, revision in stored if other.volume in volumes])
 
 
 def _grace_periods(store: Store, units: set[str]) -> float:

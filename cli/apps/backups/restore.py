@@ -163,6 +163,8 @@ class _Restore:
         except ArgosyError as error:
             with suppress(Failed):  # Whether the data is mixed is only known once the other operations have ended.
                 self._settle_operations(STOP_WAIT_S)
+                if self._request.in_place:  # Repeating it is no remedy if the backup has become unreadable.
+                    self._log_undo([self._operation(operation) for operation in operations])
             raise self._failure(error, has_switched=True) from None
 
     def _failure(self, error: ArgosyError, has_switched: bool) -> Failed:
@@ -330,9 +332,12 @@ class _Restore:
             number = answer(self._session, begin, int)
         else:
             logger.info("%s stays stopped; 'argosy app deploy' starts it", self._name)
+        self._log_undo(restored, live, number)
+        return number
+
+    def _log_undo(self, restored: list[OperationRow], live: int = 0, number: int = 0) -> None:
         if self._request.after_release and (undo := _undo(self._name, restored, live, number)):
             logger.info("'%s' undoes the whole restore", undo)
-        return number
 
 
 def _undo(name: str, restored: list[OperationRow], live: int, number: int) -> str:

@@ -184,6 +184,27 @@ def test_one_line_undoes_the_restore_of_an_application(shell: Shell, monkeypatch
     case.await_running_with(b"present")
 
 
+@pytest.mark.parametrize("failing", ["d1", ""], ids=["one volume", "all volumes"])
+def test_one_line_undoes_a_restore_that_has_failed_halfway(shell: Shell, monkeypatch, caplog, failing) -> None:
+    caplog.set_level("INFO", "argosy.backup")
+    case = Case(shell, monkeypatch)
+    case.back_up(FILES)
+    fetch = SimVolumes.fetch
+    case.request("--in-place")
+    with monkeypatch.context() as patch:
+        patch.setattr(SimVolumes, "fetch", lambda *args: broken() if args[1].endswith(failing) else fetch(*args))
+        with pytest.raises(Failed, match="stays stopped"):
+            case.run()
+    shell.ok("unit", "stop", "restore.shop")
+    (line,) = re.findall(r"'(.*)' undoes the whole restore", caplog.text)
+    steps = line.split(" && ")
+    run_as_printed(shell, " && ".join(steps[:-2]))
+    if failing:
+        assert "do not fit each other" in shell.run("app", "start", "shop").output
+    run_as_printed(shell, " && ".join(steps[-2:]))
+    case.await_running_with(b"present")
+
+
 def test_the_undo_hides_the_password_of_an_address_and_runs_all_the_same(shell: Shell) -> None:
     case = VolumeCase(shell)
     address = "rest:https://me:hunter2@backups.example/"
