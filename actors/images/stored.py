@@ -11,8 +11,8 @@ from brain.commands import Compare, Operation
 from brain.store import Item, Store, prefix_end
 from fleet.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
 from fleet.apps.rehearsals.records import CANDIDATES, Candidate
+from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.backups._kept_images import BACKUP_IMAGES, KeptImages
-from fleet.backups.tasks import RESTORES, RestoreRecord
 from fleet.cluster.failure_domains import Location, domains_of
 from fleet.images import copies
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord

@@ -14,7 +14,7 @@ from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
 from fleet.apps import maintenance
 from fleet.apps.records import APPS, AppRecord, owner_of
-from fleet.backups.tasks import RESTORES, RestoreRecord
+from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.ingress.claims import MARK, Claim, claims_of, record_of
 from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.ingress.records import CONFIG, ROUTES, RouteRecord

@@ -1,4 +1,4 @@
-"""The services that back up and restore applications, and what the store keeps of a restore.  Pure.
+"""The services that back up and restore applications.  Pure.
 
 They run :data:`PROGRAM` on a machine with the store, whose Unix socket they use: see ``cli/apps/backups``.
 """
@@ -9,8 +9,6 @@ import re
 from dataclasses import dataclass
 
 from ..apps.data_jobs import PROGRAM, WHOLE_CLUSTER
-from ..apps.records import Window
-from ..records import Record
 from ..scheduling.placement import STORE_FACT
 from ..volumes import usage
 from . import timers as backup_timers
@@ -18,8 +16,6 @@ from . import volume_backups as backups
 from .jobs import FREQUENT_LINE, PAUSE_S, SUCCESS_STATUSES, BackupJob, policy_line
 from .policy import Policy
 
-#: :class:`RestoreRecord` by application.
-RESTORES = b"/_argosy/app-restores/"
 #: Seconds within which an interrupted restore is resumed.  Later it could replace data that nobody wants to lose.
 RESUME_S = 900.0
 #: The value of ``--keep`` in the stored service of a policy that keeps everything.
@@ -39,46 +35,6 @@ MachineMetadata={fact}=yes
 [X-Argosy]
 {secrets}
 """
-
-
-class RestoreRecord(Record, frozen=True, omit_defaults=True):
-    """An operator's request for a restore.  Without it the service does nothing, whatever starts it."""
-
-    backup: str
-    who: str
-    after_release: int  # the newest at the time of the request
-    seen: float  # the service's last sign of life
-    machine: str = ""
-    overwrite: bool = False
-    partial: bool = False
-    data_only: bool = False
-    trust: bool = False
-    stopped: tuple[str, ...] = ()  # the units to start again if it ends before any data is replaced
-    no_keep: bool = False
-    old_routes: bool = False
-    window: Window | None = None  # that opens before the data is replaced
-    migration: int = 0  # the failed release that may have damaged the data which is replaced
-    #: Whether some run of the service has let the backup replace data.
-    has_switched: bool = False
-    #: Whether the service has switched, and has not ended since.
-    awaits_volumes: bool = False
-    in_place: bool = False
-    #: The release in the backup, whose images must not give way meanwhile.
-    release: int = 0
-    #: The operations that a restore with ``--in-place`` has last let empty their volumes.
-    emptying: tuple[str, ...] = ()
-    #: Whether the live release starts on the restored data. ``data_only`` is what 0.11.0 should make of that.
-    keep_release: bool = False
-
-    @property
-    def starts_release(self) -> bool:
-        """Whether it ends with a release."""
-        return self.keep_release or not self.data_only
-
-    @property
-    def is_interrupting(self) -> bool:
-        """Whether it has stopped the application, and is going to start it."""
-        return bool(self.stopped) or (self.awaits_volumes and self.starts_release)
 
 
 def backup_unit(application: str, is_extra: bool = False) -> str:
@@ -173,7 +129,7 @@ class BackupTask:
 
 
 def restore_file(application: str, repository: str) -> str:
-    """The file of the service that carries out an application's :class:`RestoreRecord`."""
+    """The file of the service that carries out an application's restore."""
     backups.check_repository(repository)
     description = f"Restore of the application {application}"
     return _unit(description, repository, f"restore {application}", "Restart=on-abnormal") + "RemoveAfter=1d\n"

@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Any, ClassVar
 
 from fleet.apps.records import APPS
-from fleet.backups.tasks import RESTORES
+from fleet.apps.restore_record import RESTORES
 from fleet.cluster.geography import GEOGRAPHY
 from fleet.cluster.grace import PAST_STALLS
 from fleet.cluster.stalls import STALLS

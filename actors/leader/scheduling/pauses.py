@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Operation
 from fleet.apps.records import APPS, AppRecord, Deployment, Phase, Progress, Stage
-from fleet.backups.tasks import RESTORES, RestoreRecord
+from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.deploy._overlap import in_front
 from fleet.ingress._holds import extension_of, finish_of, hold_of
 from fleet.ingress.floating import peer_host

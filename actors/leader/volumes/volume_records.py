@@ -12,8 +12,8 @@ from brain.store import Item, Store, prefix_end
 from fleet.apps import partial_restores
 from fleet.apps import volume_conversions as conversions
 from fleet.apps.records import APPS, AppRecord
+from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.backups import volume_backups as backups
-from fleet.backups.tasks import RESTORES, RestoreRecord
 from fleet.deploy.stops import long_grace_periods
 from fleet.records import (
     ALIVE,

@@ -60,8 +60,8 @@ from actors.operator.verbs.app import ReleaseRow
 from actors.operator.verbs.app_backup import Checked
 from actors.operator.verbs.volume import OperationRow
 from fleet.apps import way_back
+from fleet.apps.restore_record import RestoreRecord
 from fleet.backups import volume_backups as backups
-from fleet.backups.tasks import RestoreRecord
 from fleet.deploy.stops import long_grace_periods
 from fleet.files.records import GRACE_S, owner_of
 from fleet.records import VolumePhase

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from actors.operator.verbs.app_backup import INVENTORY, RELEASE
-from fleet.backups.tasks import RESTORES, RestoreRecord
+from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.container.arguments import ContainerRun
 from fleet.records import key_of
 from kernel.ports import VolumeError

@@ -21,6 +21,7 @@ from fleet._url_passwords import without_password
 from fleet.apps import maintenance, way_back
 from fleet.apps.data_jobs import restore_unit
 from fleet.apps.records import APPS, AppRecord, Window
+from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.backups import _denser, catalog, tasks
 from fleet.backups import timers as backup_timers
 from fleet.backups import volume_backups as backups
@@ -28,7 +29,7 @@ from fleet.backups.catalog import MANIFEST, AppBackup
 from fleet.backups.parts import about_newer_files
 from fleet.backups.policy import Policy, Takeover
 from fleet.backups.saved_settings import SavedSettings
-from fleet.backups.tasks import RESTORES, BackupTask, RestoreRecord
+from fleet.backups.tasks import BackupTask
 from fleet.conflicts import Kind, Request
 from fleet.records import key_of
 from kernel.backups import Snapshot

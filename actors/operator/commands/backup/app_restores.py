@@ -18,9 +18,10 @@ from fleet.apps import storage_choices as choices
 from fleet.apps.data_jobs import restore_unit
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, release_key
+from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.backups import storage
 from fleet.backups.manifest import Inventory
-from fleet.backups.tasks import RESTORES, RESUME_S, RestoreRecord
+from fleet.backups.tasks import RESUME_S
 from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import names as image_names
 from fleet.records import (

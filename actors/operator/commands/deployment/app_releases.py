@@ -35,7 +35,7 @@ from fleet.apps.records import (
 )
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose
 from fleet.apps.remembered import REMEMBERED
-from fleet.backups.tasks import RestoreRecord
+from fleet.apps.restore_record import RestoreRecord
 from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.ingress.claims import claims_of
