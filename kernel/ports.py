@@ -221,9 +221,10 @@ class Volumes(Protocol):
         raise VolumeError("this host cannot restore in place")
 
     def save(self, volume: str, repository: Repository) -> str:
-        """Back up an unused volume, and return the backup's id, or raise :class:`NotSaved`. An empty one gets none.
+        """Back up an unused volume, and return the backup's id, or raise :class:`NotSaved`.
 
         The backup is read back, and held. Earlier ones of this kind are deleted once they have expired.
+        If an empty volume cannot be backed up, the id is empty.
         """
         raise VolumeError("this host cannot restore in place")
 

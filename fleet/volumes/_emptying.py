@@ -50,7 +50,7 @@ def lack_of_room(operation: VolumeOperation, freed: int, free: int, way_back_byt
 
 
 def way_back(operation: VolumeOperation, snapshot: str) -> str:
-    """Return the note about the backup of the data that is about to be deleted. An empty volume has no ``snapshot``."""
+    """Return the note about the backup of the data that is about to be deleted. Only an empty volume may lack one."""
     if not snapshot:
         return "the volume is empty, so there is no former data to back up"
     words = [operation.volume, without_password(operation.repository), "--snapshot", snapshot[:8], "--in-place"]

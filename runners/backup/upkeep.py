@@ -11,6 +11,7 @@ from fleet.backups import expiry, holds
 from fleet.backups import notes as backup_notes
 from fleet.backups.jobs import Flaw
 from fleet.backups.policy import KEEP_ALL, Policy
+from fleet.backups.volume_backups import BEFORE_RESTORE
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 
@@ -32,14 +33,18 @@ def after_backup(
 
     With ``is_frequent``, both steps are taken about once a day, but a changed policy is applied at once.
     """
+
+    def may_clear(snapshot: Snapshot) -> bool:  # A restore's way back has no schedule that would do it.
+        return is_own(snapshot) or snapshot.series == BEFORE_RESTORE
+
     snapshots = repository.snapshots()
     flaw = _check(snapshots, policy, is_frequent=is_frequent)
     if flaw is Flaw.REPAIRED and _has_marks(repository.snapshots(), is_own):
         logger.info("repeating the backup, to save the damaged data again")
         back_up_again()
-    if flaw is Flaw.REPAIRED or (flaw is None and policy.check_days and _has_marks(snapshots, is_own)):
+    if flaw is Flaw.REPAIRED or (flaw is None and policy.check_days and _has_marks(snapshots, may_clear)):
         with suppress(VolumeError):  # the next backup tries again
-            integrity.clear_mended(repository.snapshots(), is_own)
+            integrity.clear_mended(repository.snapshots(), may_clear)
             snapshots = repository.snapshots()
     if flaw in (Flaw.REPAIRED, Flaw.DAMAGED) or policy.keep == KEEP_ALL:  # the oldest backups may be the best now
         return flaw

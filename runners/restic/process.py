@@ -60,6 +60,8 @@ _CUT_SHORT = re.compile(r"<data/\w+>.*\bEOF\b")
 #: After so many such messages, a reader does not wait for restic, which would go on for minutes.
 _MISSES_MAX = 3
 _STACK_FRAME = re.compile(r"^(\t.*|(github\.com/|golang\.org/|runtime\.|main\.)\S+)$\n?", re.MULTILINE)
+#: How restic 0.18 reports its failure with ``--json``.
+_JSON_ERROR = re.compile(r'^\{"message_type":"exit_error","code":\d+,"message":(".*")\}$', re.MULTILINE)
 
 Check = Callable[[], None]
 Source = Callable[[], Iterable[bytes]]
@@ -83,11 +85,17 @@ class Result(NamedTuple):
     @property
     def message(self) -> str:
         """Why it has failed, in one line."""
-        text = " ".join(self.errors.split())[-_MESSAGE_CHARS_MAX:]
+        text = " ".join(_JSON_ERROR.sub(_unquoted, self.errors).split())[-_MESSAGE_CHARS_MAX:]
         remedy = f"; the secret {PASSWORD} must be that of the repository" if _spellings.WRONG in text else ""
         if "unsupported repository version" in text:
             remedy = "; this machine's restic is too old for the repository; install 0.14 or later in /usr/local/bin"
         return f"restic: {text or f'exit status {self.status}'}{remedy}"
+
+
+def _unquoted(error: re.Match[str]) -> str:
+    with suppress(msgspec.DecodeError):  # The removal of a password may have broken it.
+        return msgspec.json.decode(error[1], type=str)
+    return error[0]
 
 
 class _Lock(msgspec.Struct):

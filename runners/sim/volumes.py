@@ -104,8 +104,6 @@ class SimVolumes(Volumes):
         return len(self._backup(repository, snapshot))
 
     def save(self, volume: str, repository: Repository) -> str:
-        if not self._data[volume]:
-            return ""
         saved = self._repositories[repository.address]
         snapshot = Snapshot(self._machine.token(), volume, saved[-1][0].time, unsafe="", series=BEFORE_RESTORE)
         saved.append((snapshot, self._data[volume]))

@@ -6,6 +6,7 @@ import os
 import re
 import stat
 import tarfile
+import tempfile
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -15,12 +16,13 @@ from msgspec.structs import replace
 from fleet.backups import expiry, holds
 from fleet.backups.jobs import CLUSTER_TAG, SAFE_TAG, host_name
 from fleet.backups.notes import AWAITS_PROOF_TAG, Fact
+from fleet.backups.staging_names import PLACEHOLDER
 from fleet.backups.volume_backups import BEFORE_RESTORE, ROOT_TAG
 from fleet.storage.snapshots import KEPT_S
 from kernel.backups import Repository, Snapshot
 from kernel.ports import NotSaved, VolumeError
 
-from ..restic import layout
+from ..restic import _temporary, layout
 from ..restic.process import Check, Damaged
 from ..restic.reads import Reader
 from ..storage.lineage import read_lineage
@@ -86,14 +88,23 @@ class Safeguards:
         return footprint
 
     def save(self, volume: str, folder: int, check: Check) -> str:
-        """Back up an unused volume, read that back, hold it, and return its id. An empty volume gets no backup.
+        """Back up an unused volume, read that back, hold it, and return its id.
 
         :class:`NotSaved` means that restic could not do it. Any other error is an interruption.
+        An empty volume has nothing to lose, so it then gets no backup, and the id is empty.
         """
         self._forget_expired(volume)
-        if not entries(folder):
-            return ""
-        snapshot = self._back_up(volume, folder, check)
+        if entries(folder):
+            return self._save(volume, folder, os.readlink(path_of(folder)), check)
+        # The undo has to empty it again, but restic refuses an empty directory. Restores skip this file.
+        with suppress(NotSaved), tempfile.TemporaryDirectory(dir=_temporary.substitute()) as other:
+            Path(other, PLACEHOLDER).touch()
+            return self._save(volume, folder, other, check)
+        return ""
+
+    def _save(self, volume: str, folder: int, path: str, check: Check) -> str:
+        """Save the files in ``path`` as those of the volume that is open as ``folder``."""
+        snapshot = self._back_up(volume, folder, path, check)
         try:  # restic uploads nothing that its index lists, even if that is damaged.
             self.read_through(snapshot, layout.BLOCK_BYTES, check)
         except Damaged as error:
@@ -101,12 +112,12 @@ class Safeguards:
         restic.note_about(self._restic, _chosen(self._snapshots(), snapshot), [Fact.PROVED, Fact.HELD])
         return snapshot
 
-    def _back_up(self, volume: str, folder: int, check: Check) -> str:
+    def _back_up(self, volume: str, folder: int, path: str, check: Check) -> str:
         info = os.fstat(folder)
         root = f"{ROOT_TAG}{info.st_uid}:{info.st_gid}:{stat.S_IMODE(info.st_mode):o}"
-        path = os.readlink(path_of(folder))
+        layout_tags = layout.scan(path_of(folder)).tags()
         owner = [CLUSTER_TAG + self._cluster] if self._cluster else []
-        options = [f"--tag={tag}" for tag in (*owner, SAFE_TAG, AWAITS_PROOF_TAG, root, *layout.scan(path).tags())]
+        options = [f"--tag={tag}" for tag in (*owner, SAFE_TAG, AWAITS_PROOF_TAG, root, *layout_tags)]
         options += restic.staging_exclusions(path)
         arguments = ["backup", "--force", f"--host={host_name(volume, BEFORE_RESTORE, is_dump=False)}", *options, "."]
         deadline = time.monotonic() + _LOCK_S

@@ -45,6 +45,7 @@ from __future__ import annotations
 
 import logging
 import math
+import shlex
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -59,6 +60,7 @@ from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.app import ReleaseRow
 from actors.operator.verbs.app_backup import Checked
 from actors.operator.verbs.volume import OperationRow
+from fleet._url_passwords import without_password
 from fleet.apps import way_back
 from fleet.apps.restore_record import RestoreRecord
 from fleet.backups import volume_backups as backups
@@ -199,7 +201,8 @@ class _Restore:
         for note in checked.notes:
             logger.warning("%s", note)
         for volume in dict.fromkeys(part.volume for part in self._backup.parts if part.dump):
-            logger.info("note: 'argosy volume dump %s REPOSITORY --snapshot %s' prints a dump", volume, short_id)
+            words = ["argosy", "volume", "dump", volume, without_password(self._address), "--snapshot", short_id]
+            logger.info("note: '%s' prints a dump", shlex.join(words).replace("'", '"'))
         return checked
 
     def _supply(self) -> None:

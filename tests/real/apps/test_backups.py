@@ -222,7 +222,8 @@ def test_a_dump_is_saved_beside_the_files(site: Site, tally: Project, tmp_path: 
     assert site.ok("volume", "dump", "tally.rows", repository).strip() == "dumped"
     write(tally, "later")
     assert "dump" in tally.run(1, "backup").partition("no backup was made")[2]
-    assert "prints a dump" in tally.run(0, "restore")
+    (note,) = (line for line in tally.run(0, "restore").splitlines() if "prints a dump" in line)
+    assert site.ok(*note.split("'")[1].split()[1:]).strip() == "dumped"
     assert values(tally) == {"dumped"}
     tally.deploy()
     tally.run(0, "backup")

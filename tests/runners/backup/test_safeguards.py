@@ -56,7 +56,7 @@ def test_an_unreadable_folder_is_named_and_its_backup_marked(machine, each_resti
     flip(*place_of(snapshot, "/2024"))
     assert restores.fetch(snapshot, "/2023") == contents(restores.data / "2023")
     assert not saved()[0].is_damaged
-    with pytest.raises(VolumeError, match="is damaged: the folder /2024 cannot be read"):
+    with pytest.raises(VolumeError, match="is damaged: the folder /2024 cannot be read: restic: [^{]*$"):
         restores.fetch(snapshot, "/")
     assert saved()[0].is_damaged
 
@@ -74,8 +74,29 @@ def test_a_damaged_way_back_ends_the_restore_until_a_backup_repairs_it(
         restores.in_place(first)
     assert contents(restores.data) == present and saved()[-1].is_damaged
     assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status
+    assert not any(one.is_damaged for one in saved())
     restores.in_place(restores.in_place(first))
     assert contents(restores.data) == present
+
+
+def test_an_empty_volume_has_a_way_back_too(machine, each_restic, restores):
+    snapshot = back_up(machine)
+    for folder in restores.data.iterdir():
+        shutil.rmtree(folder)
+    restores.data.chmod(0o750)
+    way_back = restores.in_place(snapshot)
+    assert way_back and contents(restores.data)
+    restores.in_place(way_back)
+    assert not contents(restores.data) and restores.data.stat().st_mode & 0o777 == 0o750
+
+
+def test_an_empty_volume_is_restored_from_a_repository_that_takes_no_backup(machine, restores, monkeypatch):
+    snapshot = back_up(machine)
+    wanted = contents(restores.data)
+    for folder in restores.data.iterdir():
+        shutil.rmtree(folder)
+    interpose(machine, monkeypatch, '*backup\\ *) echo "read-only file system" >&2; exit 1')
+    assert not restores.in_place(snapshot) and contents(restores.data) == wanted
 
 
 def test_a_short_read_or_a_network_failure_marks_nothing(machine, restores, monkeypatch):

@@ -91,11 +91,13 @@ def test_data_that_cannot_be_backed_up_is_deleted_only_with_no_keep(shell: Shell
     assert case.disk == {DATA: b"saved rows"}
 
 
-def test_an_empty_volume_needs_no_backup(shell: Shell) -> None:
+def test_the_undo_makes_an_empty_volume_empty_again(shell: Shell) -> None:
     case = VolumeCase(shell)
     case.disk[DATA] = b""
-    assert "the volume is empty" in case.restored("aaaa", "--in-place")
-    assert case.disk == {DATA: b"saved rows"} and not ways_back(shell)
+    said = case.restored("aaaa", "--in-place")
+    assert case.disk == {DATA: b"saved rows"}
+    run_as_printed(shell, said.split("'")[-2])
+    assert case.disk == {DATA: b""}
 
 
 @pytest.mark.parametrize("options", [["--in-place"], []])
@@ -203,6 +205,29 @@ def test_one_line_undoes_a_restore_that_has_failed_halfway(shell: Shell, monkeyp
         assert "do not fit each other" in shell.run("app", "start", "shop").output
     run_as_printed(shell, " && ".join(steps[-2:]))
     case.await_running_with(b"present")
+
+
+@pytest.mark.parametrize("empty", ["d0", "d1"], ids=["another is empty", "the failed one is empty"])
+def test_the_undo_of_a_half_restore_starts_an_application_with_an_empty_volume(
+    shell: Shell, monkeypatch, caplog, empty
+) -> None:
+    caplog.set_level("INFO", "argosy.backup")
+    case = Case(shell, monkeypatch)
+    case.back_up(FILES)
+    disk = shell.fleet.data["a1"]
+    disk[next(volume for volume in disk if volume.endswith(empty))] = b""
+    present = dict(disk)
+    fetch = SimVolumes.fetch
+    case.request("--in-place")
+    with monkeypatch.context() as patch:
+        patch.setattr(SimVolumes, "fetch", lambda *args: broken() if args[1].endswith("d1") else fetch(*args))
+        with pytest.raises(Failed, match="stays stopped"):
+            case.run()
+    shell.ok("unit", "stop", "restore.shop")
+    (line,) = re.findall(r"'(.*)' undoes the whole restore", caplog.text)
+    run_as_printed(shell, line)
+    until(shell, lambda: case.state() == "running")
+    assert disk == present
 
 
 def test_the_undo_hides_the_password_of_an_address_and_runs_all_the_same(shell: Shell) -> None:
