@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import shutil
 import subprocess
@@ -109,10 +110,17 @@ def own_commands(page: Path) -> list[Command]:
     return [command for command in commands(page) if command.tested_by == THIS_FILE]
 
 
+def delete_kept_data(shell: Shell) -> None:
+    for volume in ("shop.pgdata", "shop.receipts"):
+        for name in set(re.findall(r"before-restore-\w+", shell.ok("volume", "snapshots", volume))):
+            shell.ok("volume", "snapshots", volume, "--delete", name)
+
+
 def test_the_guides_work_with_the_shop(shell: Shell) -> None:
     for guide in GUIDES:
         for command in own_commands(ROOT / guide):
             run(shell, command)
+        delete_kept_data(shell)  # It would keep the next guide from moving a volume.
     assert shell.ask("app.status", {"name": "shop"})["state"] == "running"
 
 
