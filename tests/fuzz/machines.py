@@ -169,7 +169,6 @@ def agent(data: bytes) -> None:
     except FrameError:
         return
     agent_server, brain = _agent_server()
-    agent_server._follows._follows.clear()
     agent_server._granted.clear()
     said = repr(_outcome(agent_server._from_agent, FromAgent("a1", message)))
     brain.check()

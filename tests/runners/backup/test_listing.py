@@ -35,6 +35,8 @@ SNAPSHOTS = 100
 def server(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Iterator[RestServer]:
     (machine.lib / "a/rows").write_text("rows")
     assert machine.back_up() == 0
+    (note,) = (one for one in repository.snapshots() if one.volume == ":note")
+    (machine.folder / "repository/snapshots" / note.id).unlink()  # These tests count backups and files alike.
     grow(machine.folder / "repository", "p", SNAPSHOTS)
     shutil.rmtree(os.environ["RESTIC_CACHE_DIR"])
     with serving(machine.folder / "repository") as server:
