@@ -50,7 +50,7 @@ def test_a_listing_outlasts_the_commands_timeout_and_serves_the_whole_rebuild(tm
             listed = threads.map(list_through, [new.address(1), f"unix://{new.folder}/h1/{SOCKET_NAME}"])
             wait_until("the progress", both_show_progress)
             is_shown.set()
-            assert list(listed) == [SNAPSHOTS, SNAPSHOTS]
+            assert list(listed) == [SNAPSHOTS - 1] * 2  # One is the note that records a success, and no backup.
 
         new.ok(*distant.rebuild_command(tmp_path, server.address))
         distant.await_starts(new, 2)

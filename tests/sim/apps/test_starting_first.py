@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
+from actors.replica.messages import Propose
+from brain import commands
+from fleet.apps.records import APPS, AppRecord
 from fleet.records import UNITS, UnitRecord, key_of
 from fleet.workloads import HealthChanged
 
@@ -220,13 +224,12 @@ def test_a_second_instance_must_fit_into_the_memory(site: Visited) -> None:
 
 
 @alone
-def test_an_older_application_stops_first_until_a_person_decides(site: Visited, monkeypatch) -> None:
-    with monkeypatch.context() as older:
-        older.setattr("actors.local.identity.VERSION", "0.8.0")
-        site.restart()
-        site.begin()
-        assert "m1 does not have Argosy 0.9.0 yet" in site.release("2")
-    site.restart()
+def test_an_older_application_stops_first_until_a_person_decides(site: Visited) -> None:
+    site.begin()
+    raft, key = site.yard.fleet.leader().host.raft, key_of(APPS, "shop")
+    as_stored_by_0_8 = replace(AppRecord.load(raft.view.store.live[key].value), starts_first=None)
+    raft.ask(Propose(commands.put(key, as_stored_by_0_8.dump())), block=False)
+    site.world.run(1)
     command = "argosy app releases shop --order start-first"
     output = site.release("3")
     assert f"web stops first, because shop dates from an earlier Argosy; '{command}' changes that" in output
