@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from actors.operator.command import Command
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs import identity as identity_verbs
 from fleet import window
 from fleet.version import UNNAMED, VERSION, is_older
 from kernel.errors import BadRequest, Failed
@@ -22,12 +23,12 @@ class VersionRefused(RemoteError):
 def refuse_old_host(client: Client | LocalClient, seconds: float) -> None:
     """Ask a host for its version, and raise :class:`VersionRefused` if this client must not give it commands."""
     try:
-        answer = client.ask(Command("authority", {}), seconds)
+        answer = client.ask(identity_verbs.AUTHORITY(), seconds)
     except RemoteError as error:
         if error.code != BadRequest.code:
             raise
         # Only the store alone runs without an authority.  Elsewhere, this verb may name the system's release.
-        answer = client.ask(Command("version", {}), seconds)
+        answer = client.ask(cluster_verbs.VERSION(), seconds)
     version = answer.get("version", UNNAMED)
     # A machine's own client may be far older than the host in its slot, and its scheduled backups must go on.
     if (refusal := window.refusal_of_client(VERSION, version)) and is_older(version, VERSION):

@@ -114,7 +114,8 @@ def test_a_backup_that_lacks_files_displaces_no_complete_one_if_its_note_finds_n
     def fill_the_repository(arguments, **options):
         if len(saved()) > 1:
             raise VolumeError("restic: Fatal: unable to save snapshot: Write: no space left on device")
-        return save(arguments, **options)[0], "error: read rows: input/output error"
+        snapshot, result = save(arguments, **options)
+        return snapshot, result._replace(status=3, errors="error: read rows: input/output error")
 
     (machine.lib / "a/rows").write_text("rows")
     assert machine.back_up(keep=1, is_frequent=True) == 0

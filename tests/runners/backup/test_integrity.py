@@ -139,7 +139,7 @@ def test_damage_that_cannot_be_repaired_now_fails_each_backup_until_it_is(machin
     (machine.lib / "b/rows").write_bytes(os.urandom(MIB))
     assert machine.back_up("b") == 0
     flip(largest(machine.folder / "repository"))
-    with repository.restic().reading(["dump", "latest", "/rows"]):  # the restore of b has a lock
+    with repository.restic().reading(["dump", saved()[-1].id, "/rows"]):  # the restore of b has a lock
         assert machine.back_up(policy=Policy(check_days=1)) == Flaw.DAMAGED.status
         assert [one.is_damaged for one in saved()] == [True, False, True]
     assert machine.back_up(policy=CHECKED) == Flaw.REPAIRED.status

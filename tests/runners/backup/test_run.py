@@ -58,7 +58,7 @@ def test_volumes_are_of_one_instant_also_with_a_writer_that_starts_in_the_pause(
 
     monkeypatch.setattr(Pause, "include", then_start)
     assert machine.back_up("ab") == 0 and reasons() == ["", ""]
-    a, b = map(machine.restored, repository.snapshots())
+    a, b = map(machine.restored, saved())
     for name in ("n", "late"):
         assert number(b / name) > 0 and number(a / name) - number(b / name) in (0, 1)
 
@@ -85,7 +85,7 @@ def test_unsafe_backups_are_made_and_do_not_displace_the_last_safe_one(machine: 
     assert machine.back_up(policy=taken_over, max_pause=0.001) == Unsafe.TOO_SLOW.status
     (machine.lib / "a/large").write_bytes(b"x" * 12 * MIB)
     assert machine.back_up(keep=1) == Unsafe.NO_ROOM.status and reasons() == ["", Unsafe.NO_ROOM.reason]
-    assert (machine.restored(repository.snapshots()[-1]) / "large").stat().st_size == 12 * MIB
+    assert (machine.restored(saved()[-1]) / "large").stat().st_size == 12 * MIB
 
 
 def test_a_volume_that_does_not_change_is_safe_without_room(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -146,7 +146,7 @@ def test_a_dump_replaces_the_files_unless_it_fails(machine: Machine) -> None:
     assert machine.back_up() == 0
     machine.output = failing
     assert machine.back_up(keep=1) == 1
-    dump, files = [one for one in repository.snapshots() if one.is_safe]
+    dump, files = [one for one in saved() if one.is_safe]
     assert (dump.dump, files.dump) == ("db.service", "")
     dumps = Dumps()
     session = dumps.open(machine.repository, dump.id)
@@ -159,7 +159,7 @@ def test_a_dump_replaces_the_files_unless_it_fails(machine: Machine) -> None:
 def test_a_series_has_empty_volumes_too_and_deletes_only_its_own_backups(machine: Machine) -> None:
     (machine.lib / "a/rows").write_text("rows")
     assert machine.back_up("ab") == machine.back_up("ab", series="app", keep=1) == 0
-    assert [(one.volume[-1], one.series) for one in repository.snapshots()] == [("a", ""), ("a", "app"), ("b", "app")]
+    assert [(one.volume[-1], one.series) for one in saved()] == [("a", ""), ("a", "app"), ("b", "app")]
 
 
 def test_a_volume_that_a_driver_has_mounted_is_backed_up(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -167,7 +167,7 @@ def test_a_volume_that_a_driver_has_mounted_is_backed_up(machine: Machine, monke
     monkeypatch.setattr(VolumeLocator, "_directory", lambda *_: (str(machine.lib), False))
     job = BackupJob(("disk",), machine.repository.address, max_pause=600)
     assert BackupRun(job, machine.folder, VolumeLocator(Engine("unix:///nowhere"), "/"), machine).run() == 0
-    assert sorted(os.listdir(machine.restored(*repository.snapshots()))) == ["a", "b"]
+    assert sorted(os.listdir(machine.restored(*saved()))) == ["a", "b"]
 
 
 def test_a_backup_returns_its_snapshot_when_the_storage_is_about_to_fill_up(machine: Machine) -> None:
@@ -214,7 +214,7 @@ def test_a_dump_that_is_far_larger_than_its_volume_fails(machine: Machine, monke
     for size, status, dumps in ((1, 1, [""]), (MIB, 0, ["", "db.service"])):
         (machine.lib / "a/rows").write_bytes(b"x" * size)
         assert machine.back_up() == status
-        assert [one.dump for one in repository.snapshots() if one.is_safe] == dumps
+        assert [one.dump for one in saved() if one.is_safe] == dumps
 
 
 def test_an_interrupted_restic_leaves_no_lock_for_other_machines_to_wait_for(machine, monkeypatch):

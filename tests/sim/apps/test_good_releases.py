@@ -53,7 +53,7 @@ def test_a_move_late_in_a_rollout_does_not_undo_it(shop: Shop, fault: str, order
     shop.fleet.do("machine.drain", machine="m1")
     shop.outcome(web("1"), 12)
     shop.release(web("2"), 12)
-    shop.world.run(40)
+    shop.world.run(45)  # A drain waits for the rest of the rollout, which ends after 63 s.
     home = shop.stage.where(f"shop-{moved}")
     assert shop.running()[moved] == "2"
     shop.fleet.do("machine.drain", machine=home) if fault == "drain" else shop.stage.machine(home).crash(power=True)

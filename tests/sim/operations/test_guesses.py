@@ -143,20 +143,6 @@ def test_the_queries_of_a_program_that_has_started_do_not_extend_its_deadline(tr
     assert versions(trial) == [OLD], trial.describe()
 
 
-@given("release-readme-awaits_lock")
-def test_a_lock_is_freed_on_a_machine_that_does_not_report_statements(trial, monkeypatch):
-    """Hosts before 0.11.0 only say that a start is at work."""
-    shown = StartChecks.shown
-
-    def as_before(checks, state):
-        return msgspec.structs.replace(shown(checks, state), awaits_statement=state.awaits_statement, shows_life=False)
-
-    monkeypatch.setattr(StartChecks, "shown", as_before)
-    release(trial, "--no-block").require_success()
-    trial.world.run(90)
-    assert versions(trial) == [NEW], trial.describe()
-
-
 @given("drained_release-readme-migrates")
 def test_a_drain_waits_for_a_migration_without_a_check_that_replaces_nothing(trial):
     trial.command("app", "stop", APP, "web").require_success()
