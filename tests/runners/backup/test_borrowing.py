@@ -233,7 +233,7 @@ def test_a_volume_that_keeps_changing_is_copied_and_fits_the_other_volume(site: 
     site.changes = [lambda volume, name=name: (volume / "2026" / name).unlink() for name in "xyz"]
     assert site.machine.back_up("ab") == 0
     assert [one.is_safe for one in saved()] == [True, True] and site.copied[2] >= 6 * MIB and site.pauses == 3
-    a, b = map(site.machine.restored, saved())
+    a, b = map(site.machine.restored, sorted(saved(), key=lambda one: one.volume))
     assert sorted(os.listdir(a / "2026")) == ["w", "z"] and number(a / "n") - number(b / "n") in (0, 1)
 
 
