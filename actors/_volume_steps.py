@@ -13,7 +13,7 @@ from fleet.backups import volume_backups as backups
 from fleet.backups.parts import files_for
 from fleet.volumes import host_paths
 from kernel.backups import Repository
-from kernel.ports import NotSaved, Room, Volumes
+from kernel.ports import NotSaved, Room, VolumeError, Volumes
 from kernel.replicated import Replicated, Stored
 
 Action = Literal[
@@ -113,7 +113,11 @@ def execute(volumes: Volumes, step: Step) -> Progress:
             return Progress(size=size, identity=identity)
         case "find":
             assert step.repository is not None
-            found = files_for(volumes.snapshots(step.repository), volume, step.snapshot)
+            listed = volumes.snapshots(step.repository)
+            try:
+                found = files_for(listed, volume, step.snapshot)
+            except ValueError as error:
+                raise VolumeError(str(error)) from None
             return Progress(
                 size=volumes.snapshot_size(step.repository, found.id), snapshot=found.id, warning=backups.warning(found)
             )

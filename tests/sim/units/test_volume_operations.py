@@ -493,7 +493,7 @@ def test_an_operation_right_after_a_restore_waits_for_its_cleanup(monkeypatch: p
     with site() as here:
         with monkeypatch.context() as slow_disk:
             slow_disk.setattr("runners.sim.volumes.STEP_S", 4.0)
-            here.restore()
+            here.restore(no_keep=True)
             here.reach("done")
             assert here.operations()[-1].leftovers
             move = Command("volume.start-move", {"volume": VOLUME, "machine": "a2"})
