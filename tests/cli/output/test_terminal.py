@@ -77,7 +77,7 @@ ANSWERS: dict[str, Any] = {
     "unit.plan": {"warnings": [HOSTILE], "changes": 1, "rows": [PLAN], "token": HOSTILE},
     "unit.rollouts": [ROLLOUT],
     "machine.list": [MACHINE],
-    "events": {"rows": [EVENT], "more": False, "revision": 1},
+    "events": {"rows": [EVENT], "more": False, "revision": 1, "notices": []},
     "cluster.status": {
         "leader": HOSTILE,
         "revision": 1,

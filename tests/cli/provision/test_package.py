@@ -100,7 +100,7 @@ def test_relocation_keeps_the_offsets_in_a_program() -> None:
 
 
 def test_neither_passwords_beside_examples_nor_foreign_modules_reach_a_machine() -> None:
-    own, foreign = "a.cpython-311-x86_64-linux-gnu.so", "a.cpython-313-x86_64-linux-gnu.so"
+    own, foreign = "a.cpython-315-x86_64-linux-gnu.so", "a.cpython-313-x86_64-linux-gnu.so"
     program = dict.fromkeys(("a.py", own, foreign, "cli/example_files/wordpress/.env"), File())
     assert set(package.runnable(program, "amd64")) == {"a.py", own}
     assert set(package.runnable(program, "arm64")) == {"a.py"}

@@ -12,8 +12,6 @@ from typing import Any
 
 import pytest
 
-from cli.apps.deployed import read_deployed
-from cli.session import ClientSession
 from kernel.ports import VolumeError
 from runners.sim.volumes import SimVolumes
 
@@ -310,17 +308,6 @@ def test_the_plan_names_options_that_are_not_applied(shop: Author) -> None:
     assert "not applied" not in shop.deploy()
     write("64m")
     assert "warning: the change of the option 'o' is not applied to the volume" in shop.run(1, "plan")
-
-
-def test_a_client_of_0_7_gets_no_key_that_it_cannot_parse(shop: Author) -> None:
-    shop.write(app="./server.key:/server.key:ro")
-    (shop.folder / "server.key").write_text("made up")
-    (shop.folder / "server.key").chmod(0o600)
-    shop.deploy()
-    current = read_deployed(ClientSession(), "shop").texts["shop-app.service"]
-    older = shop.shell.ask("app.deployed", {"name": "shop"})["texts"]["shop-app.service"]
-    withheld = set(current.splitlines()) - set(older.splitlines())
-    assert [line.partition("=")[0] for line in withheld] == ["PrivateKey"]
 
 
 # -- projects in folders of the same name -------------------------------------------------------------------

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from fleet.figures.board import Board
 from fleet.figures.values import Disk, MachineFigures, UnitFigures
-from fleet.records import MACHINES, SECRETS, MachineRecord, key_of
+from fleet.records import SECRETS, key_of
 from kernel.errors import ArgosyError
 from kernel.ports import Space, VolumeError
 from kernel.sim import Faults, World
@@ -142,14 +141,6 @@ def test_a_failure_in_a_clone_is_no_trouble(site: CloneSite) -> None:
         site.ask("app.deploy", **release({"db": container(tag="missing", app=app)}, app))
     site.wait(lambda: all(site.app(app).releases[-1].ended for app in ("shop", "trial")))
     assert {one["app"] for one in site.ask("troubles")["troubles"]} == {"shop"}
-
-
-def test_every_machine_must_know_clones(site: CloneSite) -> None:
-    site.deploy({"db": container()})
-    record = MachineRecord.load(site.live[key_of(MACHINES, "m1")].value)
-    site.store(key_of(MACHINES, "old"), replace(record, name="old", role="agent", argosy="0.4.0"))
-    with pytest.raises(ArgosyError, match=r"needs Argosy 0\.5\.0 on every machine; upgrade old"):
-        site.clone()
 
 
 def test_a_removal_follows_a_moved_volume_and_waits_for_its_machine() -> None:

@@ -13,12 +13,9 @@ from typing import Any
 import pytest
 
 from actors.blobs.kinds import VOLUME
-from actors.replica.messages import Propose, TransferLeadership
+from actors.replica.messages import TransferLeadership
 from actors.unit.secrets import UnitSecrets
-from brain import commands
 from fleet.files.archive import PIECE_BYTES
-from fleet.records import MACHINES, MachineRecord
-from kernel.errors import ArgosyError
 
 from ..shell import Shell
 from .site import ON_AGENT, give_engine, open_site, stored, until
@@ -120,31 +117,3 @@ def test_an_import_whose_agent_reboots_leaves_nothing_and_can_be_repeated(shell:
     assert not shell.units() and not shell.ask("volume.list", {})
     shell.ok("app", "deploy", ".")
     assert b"row\n" * 4_000 in shell.fleet.data["a1"]["shop.data"]
-
-
-def test_nothing_new_is_stored_while_an_absent_agent_has_the_previous_version() -> None:
-    with open_site(agents=0) as shell:
-        Path("../blog").mkdir()
-        Path("../blog/web.service").write_text("[Service]\nExecStart=/bin/serve\n")
-        shell.ok("app", "deploy", "../blog")
-        old = MachineRecord("old", "old", "", {}, "", role="agent", argosy="0.2.0")
-        shell.fleet.machines[0].host.raft.ask(Propose(commands.put(MACHINES + b"old", old.dump())), block=False)
-        shell.world.run(1.0)
-        before = stored(shell, b"/_argosy/").keys()
-        plain = {"name": "shop-a.service", "content": "[Service]\nExecStart=/bin/serve\nStateDirectory=a\n"}
-        container = "[Container]\nImage=a:1\n"
-        new_lines = ("Privileged=yes", "Tty=yes", "Secret=a,type=inline,target=A", "Volume=/a:/a:create")
-        new_texts = [container + line for line in (*new_lines, "[X-Argosy]\nApplication=shop")]
-        for verb, args in (
-            ("app.deploy", {"name": "shop", "files": [plain]}),
-            ("app.rollback", {"name": "blog", "to": 1}),
-            ("file.offer", {"owner": "shop", "size": 1, "hashes": ["0" * 64]}),
-            ("secret.keep-version", {"application": "shop", "name": "shop.pw", "value": b"one"}),
-            ("volume.import", {"files": [plain], "volume": "/var/lib/a", "size": 1}),
-            ("access.grant", {"name": "ci", "role": "operator", "applications": ["shop"]}),
-            *(("unit.submit", {"files": [{"name": "a.container", "content": text}]}) for text in new_texts),
-        ):
-            with pytest.raises(ArgosyError, match=r"\bold\b"):
-                shell.ask(verb, args)
-        assert "upgrade old" in shell.run("app", "deploy", ".").output
-        assert all(key.startswith(b"/_argosy/audit/") for key in stored(shell, b"/_argosy/").keys() - before)

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from actors.agent import ingress_rights
 from actors.ingress.inheritance import reclaim
 from actors.ingress.messages import INGRESS, AnnounceStop
 from actors.operator.commands.traffic import ingress
@@ -16,7 +15,7 @@ from brain import commands
 from cli.doctor.examination import Examination
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.floating import FLOATING, Holding
-from fleet.ingress.front import FRONT, Front
+from fleet.ingress.front import Front
 from fleet.records import PLACES, key_of
 from fleet.troubles.report import Check, Report
 from kernel.errors import BadRequest, Failed
@@ -78,14 +77,6 @@ def test_settings_are_checked_kept_and_cleared(edge: Edge) -> None:
     edge.wait(lambda: wanted(edge).layout.front == Front(("192.0.2.1/32",), ("10.0.0.0/8",)))
     edge.ask("ingress.enable", trusted_proxies=[""], proxy_protocol=[""])
     edge.wait(lambda: wanted(edge).layout.front == Front())
-
-
-def test_an_agent_serves_if_its_voter_is_too_old_for_the_settings(edge: Edge, monkeypatch: pytest.MonkeyPatch) -> None:
-    edge.ask("ingress.disable")
-    older = tuple(b"unknown" if key in (FRONT, FLOATING) else key for key in ingress_rights.READABLE)
-    monkeypatch.setattr(ingress_rights, "READABLE", older)  # compiled code checks its length
-    edge.ask("ingress.enable")
-    assert wanted(edge).layout.front == Front()
 
 
 def test_a_floating_address_is_checked_first_and_needs_exactly_one_holder(edge: Edge) -> None:

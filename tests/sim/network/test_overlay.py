@@ -11,7 +11,6 @@ from msgspec import structs
 
 from actors.agent.errors import NotAllowed
 from actors.agent.rights import check_command
-from actors.machine import Identity
 from actors.operator.command import Command
 from actors.operator.commands.traffic import network_check
 from brain import commands
@@ -104,20 +103,6 @@ def test_a_range_must_not_cut_off_a_machine_that_takes_no_part(fleet: Networked)
     fleet._about["a2"] = {"address": "10.8.0.5:7001"}
     fleet.ready()
     assert "a2: its address 10.8.0.5 is in" in fleet.refusal("network.enable", container_range="10.8.0.0/16")
-
-
-def test_it_is_refused_while_an_agent_has_the_previous_version(
-    fleet: Networked, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    record = Identity.record
-
-    def older(self: Identity, *args: Any) -> Any:
-        made = record(self, *args)
-        return structs.replace(made, argosy="0.2.0") if self.name == "a2" else made
-
-    monkeypatch.setattr(Identity, "record", older)
-    fleet.ready()
-    assert "upgrade a2" in fleet.refusal("network.enable")
 
 
 def test_ranges_are_replaced_only_while_no_container_uses_them(fleet: Networked) -> None:

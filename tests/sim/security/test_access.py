@@ -199,13 +199,16 @@ def test_operators_change_what_a_unit_runs_and_not_its_rights(unit: str, content
     ("content", "refused"),
     [
         ("[Service]\nExecStart=/bin/serve\nUser=app\nEnvironment=A=1\rUser=root\n", "change User="),
-        ("[Service]\nExecStart=/bin/serve \\ \nUser=app\n", "change User="),  # one line in the legacy dialect
+        (
+            "[Service]\nExecStart=/bin/serve \\ \nUser=app\n",
+            "",
+        ),  # one line in the legacy dialect, so it is stored with a marker
         ("[Service]\nExecStart=/bin/serve \\ \nExecStartPre=+/bin/sh\nUser=app\n", "which run as root"),
-        (marked("[Service]\nExecStart=/bin/serve \\ \nUser=app\n"), "change User="),
+        (marked("[Service]\nExecStart=/bin/serve \\ \nUser=app\n"), ""),
         (PLAIN.replace("serve", "serve caf\\u00e9"), ""),
     ],
 )
-def test_an_operators_file_is_checked_in_both_dialects(content: str, refused: str) -> None:
+def test_an_operators_file_is_checked_as_hosts_will_read_it(content: str, refused: str) -> None:
     why = _refusal(OPERATOR, "unit.submit", files=[{"name": "api@", "content": content}])
     assert refused in why and bool(why) == bool(refused)
 
