@@ -56,6 +56,9 @@ def _next_sequel(view: View, unit: str, move: Move) -> Sequel:
         return Sequel.NONE if is_reported else Sequel.DATA
     if wanted.desired is not Desired.LAUNCHED or move.run != wanted.run_id or found.machine == move.home:
         return Sequel.NONE
+    order = view.departures.orders.get(move.home)
+    if order is not None and order.drain is None and order.clearance is not None and unit in order.clearance.services:
+        return move.sequel  # An update's drain was called off. If the unit returned now, nobody would blame the update.
     if found.is_hopeless or (found.condition is Condition.BROKEN and view.now >= move.time + BROKEN_S):
         return Sequel.RETURN
     if found.condition is Condition.STARTING and not found.is_ready and _has_had_its_time(view, found):
