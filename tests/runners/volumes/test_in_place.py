@@ -98,7 +98,7 @@ def restore_on_full_disk(base: Path) -> None:
 
     port.prepare(VOLUME, "c", Room(0, replaces=True))
     port.empty(VOLUME, "c")
-    assert port.save(VOLUME, repository) == ""
+    assert port.read_through(VOLUME, repository, port.save(VOLUME, repository)) < 10 * 4096  # a way back to nothing
     (data / "folder").mkdir()
     assert port.read_through(VOLUME, repository, port.save(VOLUME, repository)) < 10 * 4096
 
