@@ -268,14 +268,21 @@ def assert_keeps_kind(project: Project, restart: str) -> None:
     site.ok("app", "remove", project.name)
 
 
-@pytest.mark.parametrize("upgraded", [FORMAT_0_3, FORMAT_0_4], ids=["0.3.0", "0.4.0"], indirect=True)
+@pytest.mark.parametrize(
+    ("upgraded", "at_first"),
+    [(FORMAT_0_3, "OnPartition: while all its volumes are local, it keeps running"), (FORMAT_0_4, "nothing to change")],
+    ids=["0.3.0", "0.4.0"],
+    indirect=["upgraded"],
+    scope="module",
+)
 def test_an_operator_deploys_what_an_administrator_deployed_with_an_earlier_release(
-    upgraded: dict[str, Project],
+    upgraded: dict[str, Project], at_first: str
 ) -> None:
     project = upgraded["earlier"]
     site, name = project.site, project.name
     context = str(site.folder / f"{name}.toml")
     site.ok("access", "grant", name, "--role", "operator", "--app", name, "--out", context)
+    assert at_first in project.run(0, "deploy", ARGOSY_CONTEXT=context)
     assert "nothing to change" in project.run(0, "deploy", ARGOSY_CONTEXT=context)
     for edition in "23":
         project.run(0, "deploy", ARGOSY_CONTEXT=context, EDITION=edition)
