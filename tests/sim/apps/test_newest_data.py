@@ -245,5 +245,6 @@ def test_the_lines_of_systemd_need_verbose(shop, is_verbose):
         return {"unit": args["unit"], "state": "done"} if verb == verbs.TASK.name else shell.ask(verb, args)
 
     shell.relay = relay
-    said = shell.run("app", "restore", "shop", *["--verbose"] * is_verbose).output.splitlines()
-    assert [line for line in said if line in own + others] == own + others * is_verbose
+    options = ["--verbose"] if is_verbose else []
+    said = shell.run("app", "restore", "shop", *options).output.splitlines()
+    assert [line for line in said if line in own + others] == (own + others if is_verbose else own)

@@ -77,7 +77,9 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
         stream = LogStream(unit, call.fleet.machine_name(machine), source, args.after.get(source, ""), [])
         if not isinstance(answer, Exception):
             page = msgspec.convert(answer, LogReply)
-            stream.position, stream.lines, stream.notices = page.position, page.lines, page.notices
+            stream.position = page.position
+            stream.lines = page.lines
+            stream.notices = page.notices
         elif args.grep and code_of(answer) == BadRequest.code:
             raise BadRequest(str(answer))
         else:
