@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+# A command that asks no host does not load the verbs.
+__lazy_modules__ = ["actors.operator.verbs"]
+
 from typing import TYPE_CHECKING
 
 from actors.operator.verbs import cluster as cluster_verbs

@@ -55,6 +55,13 @@ class RenameArguments(Arguments, frozen=True):
     name: str
 
 
+class HostVersion(Struct, frozen=True):
+    """The version of a host, and the id of its machine."""
+
+    version: str
+    machine: str
+
+
 class GivenName(Struct, frozen=True):
     """The name that an administrator has given to the cluster. It is empty if there is none."""
 
@@ -218,7 +225,7 @@ def _operations() -> type[Operations]:
 
 EVENTS = Verb("events", EventsArguments)
 EVENTS_HERE = Verb("host.events", CopyEventsArguments)
-VERSION = Verb("version", Arguments)
+VERSION = Verb("version", Arguments).answering(HostVersion)
 STATUS = Verb("cluster.status", Arguments).answering(_status)
 OPERATIONS = Verb("cluster.operations", Arguments).answering(_operations)
 RAFT_STATUS = Verb("raft.status", Arguments)

@@ -19,9 +19,9 @@ from ...verbs.cluster_status import ClusterStatus, MemberRow, ProblemRow
 from .members import STORES
 
 
-def show_version(call: Call, _: Arguments) -> dict[str, str]:
+def show_version(call: Call, _: Arguments) -> cluster_verbs.HostVersion:
     """The version of this host."""
-    return {"version": call.host.version, "machine": call.host.machine}
+    return cluster_verbs.HostVersion(call.host.version, call.host.machine)
 
 
 async def show_status(call: Call, _: Arguments) -> ClusterStatus:
