@@ -66,10 +66,20 @@ class Apps(_Subject):
         return self._call(app.STATUS(name), AppStatus)
 
     def deploy(
-        self, path: str | os.PathLike[str], *, name: str = "", profiles: Sequence[str] = (), pull: bool = False
+        self,
+        path: str | os.PathLike[str],
+        *,
+        name: str = "",
+        profiles: Sequence[str] = (),
+        pull: bool = False,
+        accept: Sequence[str] = (),
     ) -> Deployment:
-        """Deploy a Compose project or a folder of unit files, however long it takes; raises if the release fails."""
+        """Deploy a Compose project or a folder of unit files, however long it takes; raises if the release fails.
+
+        A release that would do harm is refused, unless ``accept`` names that as the option ``--accept`` does.
+        """
         options = [f"--name={name}", *(f"--profile={one}" for one in profiles), *(["--pull"] if pull else [])]
+        options += (f"--accept={one}" for one in accept)
         return self._run(["app", "deploy", "--json", *options, "--", os.fspath(path)], Deployment)
 
     def rollback(self, name: str, *, to: int = 0, old_routes: bool = False) -> Deployment:

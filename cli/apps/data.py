@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import volume as volume_verbs
 from fleet.apps.data_search import Copy, Search
+from fleet.apps.harms.harm import Harm
 from fleet.apps.project import Project
 from fleet.apps.records import Checkout
 from runners.volumes.stamps import stamp_of
@@ -37,6 +38,7 @@ class DataPlan(Struct, frozen=True):
 
     copies: list[Copy] = []
     homes: dict[str, str] = {}
+    harms: list[Harm] = []
 
 
 def search_of(project: Project, imports: Mapping[str, Path], options: AdoptOptions) -> Search:

@@ -34,6 +34,7 @@ from ..units.origins import commit_of
 from . import edits
 from ._mount_owners import set_owners
 from .compose import Translator, compose_file, read_translator
+from .consent import Consent
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .deployed import lost_isolation, networks_to_join, read_deployed, read_waiting
 from .folder import Units, read_folder, units_of
@@ -199,6 +200,7 @@ def prepare_release(
     pull: bool,
     adopt: AdoptOptions = AdoptOptions(),
     pushes: bool = False,
+    consent: Consent | None = None,
 ) -> tuple[DeployArguments, list[Note]]:
     """Pin the versions of a project's images, files and secrets, and return the release and notes for its plan.
 
@@ -206,8 +208,10 @@ def prepare_release(
     secrets are uploaded last, because builds and imports may take longer than the cluster keeps what no unit refers to.
 
     A ``dry_run`` stores nothing, except that it pushes the images if ``pushes`` is set. ``is_named`` says that the user
-    has chosen the application's name.
+    has chosen the application's name. ``consent`` decides on the harms of the trial plan; by default, they end the
+    command.
     """
+    consent = consent or Consent()
     commit = None if dry_run else commit_of(Path(project.directory))  # The tree may change during a build.
     shipment = Shipment(project.name)
     sources: dict[str, str] = {}
@@ -255,13 +259,15 @@ def prepare_release(
             reading=project.reading,
             dropped_choices=project.dropped_choices,
             provenance=Provenance(commit, digests_of(lasting), project.invocation),
+            accepted=tuple(consent.accepted),
         )
 
-    # Without secrets or data to copy, nothing has to wait for a trial plan.
-    if not dry_run and not secret_values and not imports and not search.project and not search.paths:
+    # Without secrets, data to copy or somebody to ask, nothing has to wait for a trial plan.
+    if not (dry_run or consent.asks or secret_values or imports or search.project or search.paths):
         return release(is_plan=False), data_notes
     planned = release(is_plan=True)
     data = DataPlan() if dry_run else session.fetch(app_verbs.PLAN.query_of(planned))
+    consent.settle(data.harms)
     if adopt.project and not dry_run and not data.copies:
         warn("--adopt-project copies nothing: it fills only volumes that do not exist yet")
     copy_volumes(session, planned.files, data.copies)

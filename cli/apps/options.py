@@ -88,6 +88,7 @@ class ReleaseOptions(ProjectOptions, frozen=True, kw_only=True):
     as_json: bool = False
     allow_shared_data: bool = False
     cluster: str | None = None
+    accepted: tuple[str, ...] = ()
 
     def adoption(self) -> AdoptOptions:
         """Return the options about existing data, or exit with an error if they contradict each other."""

@@ -80,6 +80,8 @@ class PlanReport:
         for note in self._notes:
             if note.is_warning:
                 click.echo(show.cell(note.line))
+        for harm in self.plan.harms:
+            click.echo(show.cell(f"{'needs a decision' if harm.stops else 'warning'}: {harm.line}"))
 
     def totals(self) -> str:
         """Return the last line of a command that does not follow a release."""

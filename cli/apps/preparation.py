@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from actors.operator.verbs.app import DeployArguments
+from fleet.apps.choices import Choice
 from fleet.apps.project import Note, Project
 
 from ..session import ClientSession
 from . import _cluster_name, _first_deployment, loading
+from ._own_project import can_ask
+from .consent import Consent, NewChoices
 from .folder import Units
 from .options import DeployOptions, PlanOptions, ReleaseOptions
 from .target import Target
@@ -27,6 +32,7 @@ def for_plan(session: ClientSession, options: PlanOptions) -> tuple[DeployArgume
         pull=options.pull,
         adopt=options.adoption(),
         pushes=options.push,
+        consent=Consent(accepted=list(options.accepted)),
     )
     return replace(release, is_clone=target.is_clone), [*project.notes, *notes, *about_name]
 
@@ -39,9 +45,22 @@ def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[Depl
 
         require_live(session, project.name)
     about_name = _first_deployment.check(session, project, units, bool(target.name), is_plan=False)
-    release, notes = loading.prepare_release(
-        session, project, units, bool(target.name), dry_run=False, pull=options.pull, adopt=options.adoption()
-    )
+    consent = Consent(asks=can_ask(), accepted=list(options.accepted))
+    while True:
+        try:
+            release, notes = loading.prepare_release(
+                session,
+                project,
+                units,
+                bool(target.name),
+                dry_run=False,
+                pull=options.pull,
+                adopt=options.adoption(),
+                consent=consent,
+            )
+            break
+        except NewChoices:
+            target, project, units = _load(session, options, consent.choices)
     release = replace(
         release,
         no_snapshot=options.no_snapshot,
@@ -52,8 +71,11 @@ def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[Depl
     return release, [*project.notes, *notes, *about_name]
 
 
-def _load(session: ClientSession, options: ReleaseOptions) -> tuple[Target, Project, Units]:
-    """Read the project."""
+def _load(
+    session: ClientSession, options: ReleaseOptions, answers: Sequence[Choice] = ()
+) -> tuple[Target, Project, Units]:
+    """Read the project, with the choices of the options and those that the user's ``answers`` have made."""
+    changes = options.changes()
     options.adoption()  # Contradictory options end the command before the cluster is asked.
     target = Target.of_options(options.name, options.clone)
     project, units = target.load(
@@ -63,7 +85,7 @@ def _load(session: ClientSession, options: ReleaseOptions) -> tuple[Target, Proj
         files=options.files,
         env_files=options.env_files,
         adopt_routes=options.adopt_routes,
-        changes=options.changes(),
+        changes=replace(changes, added=(*changes.added, *answers)),
     )
     _cluster_name.confirm(session, project.cluster, options.cluster, options.as_json)
     return target, project, units

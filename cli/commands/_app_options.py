@@ -33,6 +33,15 @@ cluster_option = click.option(
 )
 
 
+accept_option = click.option(
+    "--accept",
+    "accepted",
+    multiple=True,
+    metavar="KIND[:SUBJECT]",
+    help="Accept a harm that the plan names, for this deployment only; repeatable.",
+)
+
+
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the argument PATH, and the options that select and adjust a project, to a command that reads one."""
     text = "The application's name; default: the project's name."

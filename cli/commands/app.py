@@ -22,7 +22,15 @@ from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
-from ._app_options import adopt_options, as_struct, clone_option, cluster_option, project_options, pull_option
+from ._app_options import (
+    accept_option,
+    adopt_options,
+    as_struct,
+    clone_option,
+    cluster_option,
+    project_options,
+    pull_option,
+)
 from ._own_application import READS, Effect, ProjectCommand, application_argument, by_options, preview_option
 from ._site_outages import warn_of_outages, warn_of_starts
 from .lazy import LazyGroup
@@ -154,6 +162,7 @@ def app_convert(options: ConvertOptions) -> None:
 @clone_option
 @cluster_option
 @adopt_options
+@accept_option
 @pull_option
 @click.option("--push", is_flag=True, help="Also push built and local images now, so that `deploy` does not have to.")
 @as_json_option
@@ -185,6 +194,7 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
 @clone_option
 @cluster_option
 @adopt_options
+@accept_option
 @pull_option
 @click.option(
     "--preview",

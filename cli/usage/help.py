@@ -32,7 +32,7 @@ _PROJECT_SECTIONS = {
     ),
     "Precautions": (
         "--rehearse --test --backup --maintenance --no-snapshot --allow-incompatible-data --allow-shared-data "
-        "--ignore-obstacles"
+        "--ignore-obstacles --accept"
     ),
     "Data from Docker Compose": "--adopt-path --adopt-from --adopt-project --adopt-again --no-adopt",
 }

@@ -9,6 +9,9 @@ A choice that does not fit its release is *suspended*: it is recorded, but only 
 
 from __future__ import annotations
 
+# The verbs of applications name `Choice`, and most of their commands read no unit file.
+__lazy_modules__ = ["fleet.unitfile"]
+
 import re
 from collections.abc import Collection, Iterable
 from enum import StrEnum

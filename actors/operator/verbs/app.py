@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from fleet.apps.data_search import Copy, Search
+from fleet.apps.harms.evidence import Evidence
+from fleet.apps.harms.harm import Harm
 from fleet.apps.records import Change, Checkout, Commit, Provenance, Reading, Window
 from fleet.causes import Cause
 from fleet.figures.values import RequestFigures
@@ -47,6 +49,9 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     provenance: Provenance | None = None
     #: The release stops a service even if that leaves data behind, or may be unable to start again.
     ignore_obstacles: bool = False
+    #: The harms that the user accepts for this deployment, each as ``KIND`` or ``KIND:SUBJECT``.
+    accepted: tuple[str, ...] = ()
+    evidence: Evidence = Evidence()
 
 
 class DeployArguments(_DeployKeywords, frozen=True):
@@ -336,6 +341,8 @@ class AppPlan(Struct, frozen=True):
     overlap_by_default: list[str] = []
     #: Whether a service stops first only because nobody has chosen an order for the application.
     could_start_first: bool = False
+    #: What the user has yet to decide.
+    harms: list[Harm] = []
 
 
 class Removed(Struct):

@@ -11,6 +11,7 @@ from brain.commands import Compare, Operation
 from fleet import claims
 from fleet.apps import replicas, way_back
 from fleet.apps.clones.records import CLONES
+from fleet.apps.harms.harm import refusal
 from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.records import (
@@ -61,7 +62,8 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
     await live_app(call, args.name)
     if args.backs_up:
         _require_backups(call, args.name)
-    await plan(call, args)
+    if why := refusal((await plan(call, args)).harms):
+        raise Failed(why)
     files, _ = await read_deployed(call, args)
     tests = checked_tests(args.name, args.tests, files.texts)
     texts = {unit: as_submitted(text) for unit, text in files.texts.items()}

@@ -197,7 +197,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
     secrets = {name for spec in specs for name in isolation.secrets_of(spec)}
     files = {version for spec in specs for version in spec.file_versions.values()}
     await supplies.copy_supplies(as_host(call), clone, secrets, files)
-    return await app_releases.deploy(call, renamed)
+    return await app_releases.deploy(call, renamed, is_rehearsal=True)
 
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:

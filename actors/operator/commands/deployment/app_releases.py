@@ -6,6 +6,7 @@ A command only checks a release and records it in the store. The leader then car
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
@@ -17,6 +18,7 @@ from fleet.apps import volume_conversions as conversions
 from fleet.apps._predecessors import OVERRIDE
 from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.data_search import Search
+from fleet.apps.harms.harm import Harm, refusal
 from fleet.apps.records import (
     APPS,
     AppRecord,
@@ -60,6 +62,7 @@ from . import old_containers
 from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
+from .app_harms import harms_of
 from .app_plans import plan_of, with_summary
 from .app_ports import refuse_collisions
 
@@ -100,11 +103,14 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
     answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
     answer = await with_summary(call, draft, answer, args.reading, args.search)
     verdict = await survival.of_release(call, args.name, new, draft.data.replication.records, draft.platforms)
-    return replace(answer, survival=verdict)
+    return replace(answer, survival=verdict, harms=harms_of(call, args, draft))
 
 
-async def deploy(call: Call, args: DeployArguments) -> AppPlan:
-    """Begin a release with the given unit files and return its plan. Nothing is begun if they change nothing."""
+async def deploy(call: Call, args: DeployArguments, is_rehearsal: bool = False) -> AppPlan:
+    """Begin a release with the given unit files and return its plan. Nothing is begun if they change nothing.
+
+    ``is_rehearsal`` tells that the target is a rehearsal's clone, in which a release can harm nothing.
+    """
     files, new = await read_deployed(call, args)
     refuse_forgotten_choices(call, args, new)
     provenance = args.provenance
@@ -124,6 +130,7 @@ async def deploy(call: Call, args: DeployArguments) -> AppPlan:
         has_window=args.maintenance,
         provenance=provenance,
         is_forced=args.ignore_obstacles,
+        find_harms=None if is_rehearsal else partial(harms_of, call, args),
     )
     if args.ignore_obstacles:
         await _force(call, args.name, answer.release)
@@ -298,6 +305,7 @@ async def _begin(
     based_on: int = 0,
     provenance: Provenance | None = None,
     is_forced: bool = False,
+    find_harms: Callable[[Draft], list[Harm]] | None = None,
 ) -> AppPlan:
     """Check a release, record it in one transaction, and return its plan. Every kind of release begins here.
 
@@ -321,19 +329,18 @@ async def _begin(
         remembered = await remembered_of(call, name) if clone is None else None
         is_first = draft.record is None or not draft.record.current
         ends_remembering = remembered is not None and not call.keeps_rights and bool(is_first or checkout or request)
+        harms = find_harms(draft) if find_harms is not None else []
         if not restores and request is None:  # Nothing of this must block a rollback or a restore.
-            await _refuse_harm(call, draft, is_forced)
+            await _refuse_harm(call, draft, harms, is_forced)
         answer = await plan_of(
             call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
         )
-        answer = await with_summary(call, draft, answer, reading, search, bool(restores))
+        answer = await with_summary(call, draft, replace(answer, harms=harms), reading, search, bool(restores))
         rehearsed = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
         if not draft.is_new and data is not None:
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
         if not draft.is_new:
-            await _give_up(call, draft)
-            if ends_remembering and not draft.changes:
-                await call.transaction([unchanged(call.fleet, APPS, name)], [commands.delete(key_of(REMEMBERED, name))])
+            await _confirm_live(call, draft, ends_remembering)
             return answer
         if answer.snapshots and not restores and draft.snapshot_refusal:
             raise Failed(draft.snapshot_refusal)
@@ -371,8 +378,10 @@ async def _begin(
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
 
 
-async def _refuse_harm(call: Call, draft: Draft, is_forced: bool) -> None:
-    """Refuse a release whose ports collide, or that would leave data behind."""
+async def _refuse_harm(call: Call, draft: Draft, harms: list[Harm], is_forced: bool) -> None:
+    """Refuse a release that has harms, whose ports collide, or that would leave data behind."""
+    if why := refusal(harms):
+        raise Failed(why)
     await refuse_collisions(call, draft)
     if draft.left_data and not is_forced:
         raise Failed(f"{draft.left_data[0]}. Nothing was changed; to give that data up, deploy with {OVERRIDE}")
@@ -542,6 +551,14 @@ async def _force(call: Call, name: str, number: int) -> None:
             return
         await catch_up(call, name)
     raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
+
+
+async def _confirm_live(call: Call, draft: Draft, ends_remembering: bool) -> None:
+    """End what has waited for a deployment, although this one needs no release."""
+    await _give_up(call, draft)
+    if ends_remembering and not draft.changes:
+        forget = commands.delete(key_of(REMEMBERED, draft.name))
+        await call.transaction([unchanged(call.fleet, APPS, draft.name)], [forget])
 
 
 async def _give_up(call: Call, draft: Draft) -> None:

@@ -1,0 +1,19 @@
+"""Collects the harms of a release."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from . import other_project
+from .comparison import Comparison
+from .harm import Harm
+
+#: One module for each kind. Each has ``KIND``, and ``find``, which yields the harms of a comparison.
+_MODULES = [other_project]
+KINDS: tuple[str, ...] = tuple(module.KIND for module in _MODULES)
+
+
+def harms_of(compared: Comparison, accepted: Collection[str] = ()) -> list[Harm]:
+    """Return the harms of the new release, except those that the user has accepted."""
+    found = (harm for module in _MODULES for harm in module.find(compared))
+    return [harm for harm in found if not harm.is_covered_by(accepted)]

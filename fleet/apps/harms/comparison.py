@@ -1,0 +1,23 @@
+"""The input of the check."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from ..records import AppRecord, Checkout, Contents
+from .evidence import Evidence
+
+
+class Comparison(Struct, frozen=True):
+    """A new release beside the live one."""
+
+    name: str
+    new: Contents
+    #: It has no parts before the first release.
+    live: Contents = Contents()
+    record: AppRecord | None = None
+    #: Where the new release was read.
+    checkout: Checkout | None = None
+    evidence: Evidence = Evidence()
+    is_clone: bool = False
+    is_administrator: bool = True
