@@ -40,6 +40,7 @@ class Kind(StrEnum):
     NETWORK = "network"
     HEALING = "healing"
     CLOSED_PORT = "closed-port"
+    DATABASE_PORT = "database-port"
 
 
 class Choice(Struct, frozen=True, order=True):

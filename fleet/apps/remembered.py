@@ -1,4 +1,7 @@
-"""What is kept of an application that was removed without its volumes, or whose cluster is being rebuilt.  Pure."""
+"""What is kept of an application until it has a live release.  Pure.
+
+It was removed without its volumes, its cluster is being rebuilt, or its first release has not succeeded yet.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ from msgspec.structs import replace
 
 from ..ingress.claims import claims_of
 from ..records import Record
-from . import choices, maintenance, way_back
+from . import choices, identity, maintenance, way_back
 from .choices import Choice, Kind
 from .records import AppRecord, Checkout, Contents, Window
 
@@ -22,6 +25,8 @@ class Remembered(Record, frozen=True, omit_defaults=True):
     contents: Contents = Contents()
     checkout: Checkout | None = None
     window: Window | None = None
+    #: Whether the contents are those of a first release instead, and no release has been live.
+    is_attempt: bool = False
 
     @property
     def choices(self) -> list[Choice]:
@@ -62,6 +67,19 @@ def checkout_in(value: bytes) -> Checkout | None:
 def holds_only_origin(value: bytes) -> bool:
     """Return :attr:`Remembered.is_only_origin` of a stored record, without decoding any unit files."""
     return b'"content"' not in value and Remembered.load(value).is_only_origin
+
+
+def at_first_attempt(new: Contents, checkout: Checkout | None, earlier: Remembered | None) -> Remembered | None:
+    """Return what the next attempt starts with if a first release fails, or None if ``earlier`` stays as it is.
+
+    The release already has the choices that were remembered for its project, except those that its options removed.
+    """
+    earlier = earlier or Remembered()
+    attempt = Remembered(new, checkout, earlier.window, is_attempt=earlier.is_attempt or not earlier.contents.parts)
+    if attempt.choices:
+        return attempt
+    is_same_project = identity.may_continue(checkout, earlier.checkout, new.parts, earlier.contents.parts)
+    return attempt if earlier.choices and is_same_project else None
 
 
 def at_removal(record: AppRecord, live: Contents, earlier: Remembered | None) -> Remembered | None:

@@ -55,6 +55,7 @@ class Unit:
     replicas: int | None  # None: it is no template
     pod: UnitText | None = None  # if it shares its network with other services
     has_adopted_routes: bool = False  # from Traefik's labels, or from --route
+    label_routes: list[str] = field(default_factory=list)  # those from Traefik's labels
     #: each with the key of the Compose file that it comes from
     private_keys: dict[PrivateKey, str] = field(default_factory=dict)
 

@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 
-from ..apps.closed_ports import ClosedPort
 from ..apps.exposure.files import ServiceFile
-from ..unitfile.host_ports import is_loopback_only
 from ..wording import first_of
 from .context import Context, Unit
 from .model import Attachment, Network
@@ -46,7 +44,6 @@ def translate(context: Context) -> None:
             unit.text.note("networks", "gw_priority changes no route: a container has one interface for all networks")
         if unit.service.network_mode in ("", "default"):
             _bind_ports(context, unit)
-            _warn_of_internal_ports(context, unit)
 
 
 def _report(context: Context, key: str, option: str, value: str) -> None:
@@ -81,13 +78,10 @@ def _networks_of(context: Context, unit: Unit) -> dict[str, Network]:
     return {key: context.model.networks.get(key, Network()) for key in unit.service.networks or ["default"]}
 
 
-def _warn_of_internal_ports(context: Context, unit: Unit) -> None:
-    """Docker publishes no port of a container whose networks are all internal, but deployed files may rely on ours."""
-    ports = [port for port in unit.service.ports if not is_loopback_only(port.host_ip)]
-    if ports and all(network.internal for network in _networks_of(context, unit).values()):
-        example = ClosedPort(unit.name, ports[0].target, ports[0].target, ports[0].protocol)
-        problem = "unlike under Compose, they are published although all networks of the service are internal"
-        unit.text.warn("ports", f"{problem}; remove them, or use '--close-port {example.choice.subject}'")
+def has_only_internal_networks(context: Context, unit: Unit) -> bool:
+    """Return whether a service is in networks of the project, and none of them leads to the outside."""
+    networks = _networks_of(context, unit).values()
+    return unit.service.network_mode in ("", "default") and all(network.internal for network in networks)
 
 
 def _bind_ports(context: Context, unit: Unit) -> None:

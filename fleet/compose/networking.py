@@ -7,7 +7,7 @@ import re
 
 from ..apps.choices import Choice, Kind
 from ..apps.notes import PUBLISHES_PORTS
-from ..container.database_ports import BYPASS, exposed_database
+from ..container.database_ports import exposed_database
 from ..network.resolv_conf import DNS_PORT
 from ..unitfile.container.networks import ALIAS
 from . import pods
@@ -192,17 +192,14 @@ def _range(first: int, count: int) -> str:
 
 
 def _explain_address(unit: Unit, port: Port) -> None:
-    if database := exposed_database(port.host_ip, port.target):
-        remedy = f"'--close-port {unit.name}={port.target}' closes it, and other services still reach it"
-        unit.text.warn("ports", f"{port.target} ({database}) is open to the network: {BYPASS}; {remedy}")
     try:
         address = ipaddress.ip_address(port.host_ip)
     except ValueError:  # there is none, or the check of the unit refuses it
         return
-    if address.is_loopback:
+    if address.is_loopback and not exposed_database("", port.target, port.protocol):  # For a database, that is usual.
         unit.text.warn(
             "ports",
             f"{address} is reachable only from the machine that runs the service; see '--route {unit.name}=HOST'",
         )
-    elif not address.is_unspecified:
+    elif not address.is_loopback and not address.is_unspecified:
         unit.text.warn("ports", f"the service runs only on the machines that have {address}")

@@ -12,15 +12,17 @@ from typing import NamedTuple
 
 from ..apps import choices
 from ..apps.choices import Choice, Kind
+from ..apps.database_ports import LOOPBACK
 from ..apps.exposure.files import insertion
 from ..apps.namespace import Namespace, split_lines
 from ..apps.project import Note, slug
 from ..apps.records import Part
 from ..apps.restart_with import as_submitted
+from ..container.database_ports import exposed_database
 from ..unitfile import names, quoting, syntax
 from ..unitfile.container import values
 from ..unitfile.ingress import routes
-from . import networking, routing
+from . import networking, routing, written_routes
 from .context import Unit
 from .model import Extension, Port, Service
 from .report import Report
@@ -117,7 +119,12 @@ class _ServiceFile:
         unit = self._unit(published, report)
         added = [choice for choice in wanted if choice not in self._stored]
         kept = [choice for choice in wanted if choice in self._stored]
-        routing.add_to_deployed(unit, added, self._routes_of(kept), list(self._replaced_ports(published)))
+        try:
+            routing.add_to_deployed(unit, added, self._routes_of(kept), list(self._replaced_ports(unit)))
+        except routing.BoundPort as error:
+            if error.address == LOOPBACK and exposed_database("", error.port):  # That may be only the default.
+                raise ComposeFileNeeded(f"only the Compose file tells why port {error.port} is bound") from None
+            raise
         blocks = self._blocks(unit.text, added)
         blocks |= {choice: [self._lines[setting.line - 1] for setting in self._stored[choice]] for choice in kept}
 
@@ -159,9 +166,9 @@ class _ServiceFile:
         settings = (setting for choice in stored for setting in self._stored[choice][1:])
         return [routes.parse(text) for setting in settings for text in _routes_in(setting)]
 
-    def _replaced_ports(self, published: list[Port]) -> Iterator[Port]:
-        """Infer the publications that the stored routes have replaced."""
-        targets = {port.target for port in published if port.protocol == "tcp"}
+    def _replaced_ports(self, unit: Unit) -> Iterator[Port]:
+        """Infer the publications that the stored routes and the protected routes of the file have replaced."""
+        targets = {port.target for port in unit.service.ports if port.protocol == "tcp"}
         for choice in self._stored:
             for position, route in enumerate(self._routes_of([choice])):
                 outside = routes.tcp_port(route.name)
@@ -171,6 +178,9 @@ class _ServiceFile:
                     outside = HTTP
                 if route.port.isdigit() and int(route.port) not in targets:
                     yield Port(int(route.port), str(outside or ""))
+        for route in written_routes.parsed(unit):
+            if route.options.keeps_out and route.port.isdigit() and int(route.port) not in targets:
+                yield Port(int(route.port))
 
     def _blocks(self, text: UnitText, added: list[Choice]) -> dict[Choice, list[str]]:
         """Return the lines of each new route, with the names that the application's secrets have in the cluster."""

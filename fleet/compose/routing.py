@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -15,22 +14,33 @@ from ..network.resolv_conf import DNS_PORT
 from ..unitfile.host_ports import is_unbound
 from ..unitfile.ingress import routes
 from ..unitfile.ingress.route_options import PROXY
-from . import closing, network_options, pods
+from . import closing, network_options, pods, safe_ports, written_routes
 from .context import Context, Unit
 from .model import EXTENSION, Port
 from .omissions import service_named
 from .traefik.entry_points import HTTP, HTTPS, is_traefik
+from .written_routes import lacks_port
 
 _ORIGIN = "--route"
 _SSH = 22
-#: The network of an application's routed services that ask for Docker's default bridge.
-_BRIDGE = "default-bridge"
 #: The most ports that a message lists.
 _SHOWN_MAX = 5
 _INGRESS_ADDRESS = (
     "the service then sees the ingress's address instead of the client's, unless it accepts the PROXY protocol and "
     f"the route has ',protocol={PROXY}'"
 )
+
+
+class BoundPort(ValueError):
+    """A route would open a port that is published only on one address."""
+
+    def __init__(self, port: int, address: str) -> None:
+        super().__init__(
+            f"the file binds port {port} to {address}, and the route would open it on every ingress machine; if you "
+            "want that, remove the address from the file"
+        )
+        self.port = port
+        self.address = address
 
 
 def translate(context: Context) -> None:
@@ -40,7 +50,7 @@ def translate(context: Context) -> None:
     for choice in context.source.choices:
         if choice.kind == Kind.ROUTE and (unit := _unit_for(context, choice)):
             owner = pods.owner_of(context, unit)
-            _leave_bridge(owner)
+            written_routes.leave_bridge(owner)
             try:
                 router = _Router(unit, owner, choice, _live_port(context, choice))
                 replaced.setdefault(owner.name, []).extend(router.add())
@@ -54,26 +64,19 @@ def translate(context: Context) -> None:
         _unpublish(unit, replaced.get(unit.name, []))
         _close(unit, closed.get(unit.name, []), written.get(unit.name, []))
     network_options.translate(context)  # A route also replaces a port that gets its address from a network.
+    safe_ports.translate(context)
     for unit in context.units.values():
         _offer(unit)
-
-
-def _leave_bridge(unit: Unit) -> None:
-    """The ingress cannot reach Docker's default bridge.  Its substitute is just as separate from other networks."""
-    if unit.service.network_mode == "bridge":
-        unit.service.network_mode = ""
-        unit.service.networks = {_BRIDGE: None}
-        unit.text.note("network_mode", f"for its route, it is in the private network {_BRIDGE} instead of bridge")
 
 
 def _close(unit: Unit, closed: list[Port], chosen: list[routes.Route]) -> None:
     """Take the publications of ``--close-port`` out of the model."""
     first = next((port for port in unit.service.ports if port.protocol == "tcp"), None)
     if first is not None and first in closed:  # A route without a port would turn to the next published one.
-        pinned = (f"{text},port={first.target}" if _lacks_port(text) else text for text in _in_file(unit))
+        pinned = (f"{text},port={first.target}" if lacks_port(text) else text for text in written_routes.texts(unit))
         unit.service.extension = replace(unit.service.extension, route=list(pinned))
     targets = {str(port.target) for port in closed if port.protocol == "tcp"}
-    for route in (*chosen, *_parsed_in_file(unit)):
+    for route in (*chosen, *written_routes.parsed(unit)):
         if routes.tcp_port(route.name) and route.port in targets:
             remedy = f"'--no-route {route.name}' removes it" if route in chosen else "remove it from the file"
             unit.text.warn(closing.OPTION, f"the route {route.name} still opens port {route.port}; {remedy}")
@@ -214,10 +217,7 @@ class _Router:
     def _refuse_widening(self, target: int) -> None:
         bound = [port.host_ip for port in self._ports if port.target == target]
         if bound and not self._publications(target):
-            raise ValueError(
-                f"the file binds port {target} to {bound[0]}, and the route would open it on every ingress machine; if "
-                "you want that, remove the address from the file"
-            )
+            raise BoundPort(target, bound[0])
 
     def _targets_of(self, number: int) -> list[int]:
         """The container's ports that are published under a well-known number, and then that number itself."""
@@ -276,41 +276,23 @@ def _listed(ports: list[int]) -> str:
     return ", ".join(map(str, ports[:_SHOWN_MAX])) + (" and more" if len(ports) > _SHOWN_MAX else "")
 
 
-def _in_file(unit: Unit) -> list[str]:
-    given = unit.service.extension.route
-    return [given] if isinstance(given, str) else given
-
-
-def _parsed_in_file(unit: Unit) -> list[routes.Route]:
-    found = []
-    for text in _in_file(unit):
-        with suppress(ValueError):  # the check of the unit reports it
-            found.append(routes.parse(text))
-    return found
-
-
-def _lacks_port(route: str) -> bool:
-    """Return whether a route leads to whichever port is published first."""
-    return "port" not in dict(routes.parts_of(route)) and not route.startswith(routes.TLS)
-
-
 def _names_in_file(unit: Unit) -> set[str]:
-    return {text.partition(",")[0].lower() for text in _in_file(unit)}
+    return {text.partition(",")[0].lower() for text in written_routes.texts(unit)}
 
 
 def _warn_about_first_port(unit: Unit) -> None:
     """A route in the file that names no port leads to the first published one, as it always has."""
     targets = list(dict.fromkeys(port.target for port in unit.service.ports if port.protocol == "tcp"))
-    for text in _in_file(unit) if len(targets) > 1 else ():
-        if _lacks_port(text):
+    for text in written_routes.texts(unit) if len(targets) > 1 else ():
+        if lacks_port(text):
             problem = f"{text.partition(',')[0]} leads to {targets[0]}, the first of the ports {_listed(targets)}"
             unit.text.warn(f"{EXTENSION}.route", f"{problem}; choose one with ',port=N'")
 
 
 def _warn_about_bypass(unit: Unit, chosen: list[routes.Route]) -> None:
     """A chosen TCP route admits clients that another route to the same port keeps out."""
-    others = [*chosen, *_parsed_in_file(unit)]
-    protected = [route for route in others if route.options.protections.keys() - {"rate"}]
+    others = [*chosen, *written_routes.parsed(unit)]
+    protected = [route for route in others if route.options.keeps_out]
     for route in (route for route in chosen if routes.tcp_port(route.name) and not route.options.allow):
         if names := [other.name for other in protected if other.port == route.port]:
             problem = f"{route.name} bypasses the protection of {names[0]}, which leads to the same port"
@@ -334,7 +316,7 @@ def _unpublish(unit: Unit, replaced: list[Port]) -> None:
 
 def _has_route_without_port(unit: Unit) -> bool:
     """Such a route would follow the first port that is still published, which may be that of ssh."""
-    return any(map(_lacks_port, _in_file(unit)))
+    return any(map(lacks_port, written_routes.texts(unit)))
 
 
 def _offer(unit: Unit) -> None:

@@ -59,6 +59,13 @@ class UnitText:
         if line := " ".join(map(quoted, words)):
             self._append(origin, key, line)
 
+    def replace_word(self, key: str, old: str, new: str) -> None:
+        """Change in its place a line of one word that :meth:`add_words` has written for ``Section.Key``."""
+        section, _, name = key.rpartition(".")
+        old_line, new_line = (f"{name}={quoted(word)}".replace("%", "%%") for word in (old, new))
+        lines = self._lines[section].items()
+        self._lines[section] = {new_line if line == old_line else line: origin for line, origin in lines}
+
     def add_list(self, origin: str, key: str, words: list[str]) -> None:
         """Add a list in JSON."""
         self._append(origin, key, json.dumps(words, ensure_ascii=not "".join(words).isprintable()))

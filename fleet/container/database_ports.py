@@ -16,8 +16,12 @@ _PROGRAMS = {
     11211: "Memcached",
     27017: "MongoDB",
 }
+#: Only Memcached also serves its data over UDP.
+_UDP_PORTS = (11211,)
 
 
-def exposed_database(address: str, container_port: int) -> str:
+def exposed_database(address: str, container_port: int, protocol: str = "tcp") -> str:
     """The program behind a published port; empty if it is unknown, or if the user has chosen an address."""
+    if protocol != "tcp" and container_port not in _UDP_PORTS:
+        return ""
     return "" if address else _PROGRAMS.get(container_port, "")

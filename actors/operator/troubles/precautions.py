@@ -11,7 +11,7 @@ from itertools import chain
 from msgspec.structs import replace
 
 from fleet import memory_settings
-from fleet.apps import _start_first
+from fleet.apps import _start_first, database_ports
 from fleet.apps.clones.records import CLONES
 from fleet.apps.records import APPS, AppRecord
 from fleet.backups import storage, tasks
@@ -126,9 +126,8 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         spec = parser.load_shared(unit, record.content)
     except ValueError:  # a template of a timer, or a file that only another version can read
         return
-    published = spec.container.publish if spec.container is not None else []
-    if databases := {exposed_database(port.address, port.port) for port in published} - {""}:
-        ports = {port.port for port in published if exposed_database(port.address, port.port)}
+    if ports := {port.port for port in database_ports.undecided(spec, _deciding(fleet, spec, record))}:
+        databases = {exposed_database("", port) for port in ports}
         closing = _closing_command(fleet, spec, ports)
         found.open_databases.append(firewalls.open_database(family(unit), databases, app_of(fleet, unit), closing))
     if spec.is_compose_service and spec.restart == "no" and _is_running(fleet, unit):
@@ -152,6 +151,13 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
         return
     if spec.container is None or spec.container.health_cmd != _DISABLED:
         found.unchecked[family(unit)] = unit
+
+
+def _deciding(fleet: FleetMirror, spec: UnitSpec, record: UnitRecord) -> Iterator[str]:
+    """Yield the files that may store a decision on a unit's ports.  That on a pod's is in the file of its service."""
+    yield record.content
+    if service := fleet.unit(f"{spec.application}-{database_ports.service_of(spec)}.service"):
+        yield service.content
 
 
 def _read_container(found: Services, name: str, spec: UnitSpec, container: ContainerSpec) -> None:
@@ -185,7 +191,7 @@ def _closing_command(fleet: FleetMirror, spec: UnitSpec, ports: set[int]) -> str
     record = fleet.find(AppRecord, APPS, spec.application) if spec.is_compose_service else None
     if record is None or record.invocation is None:
         return ""
-    service = spec.name.prefix.removeprefix(f"{spec.application}-")
+    service = database_ports.service_of(spec)
     options = (word for port in sorted(ports) for word in ("--close-port", f"{service}={port}"))
     return record.invocation.command(spec.application, *options)
 

@@ -14,22 +14,25 @@ from ..closed_ports import ClosedPort
 from ..differences import service_of
 from ..records import Contents
 from ..replicas import instance_spec
-from . import closing, healing, omitting, routing
+from . import closing, healing, omitting, routing, safe_ports
 from .files import public_ports, publications, spelled
 from .transfer import Transfer
 
 #: For each kind of choice that outlives its release, the function that makes it in stored unit files.  A network is
-#: joined anew by each deployment.  Routes come last, because they must know which ports the others have closed.
+#: joined anew by each deployment.  Routes must know which ports the others have closed, and only a port that all of
+#: them have left is bound to an address.
 CARRIERS: dict[str, Callable[[Transfer], None]] = {
     Kind.HEALING: healing.carry,
     Kind.OMISSION: omitting.carry,
     Kind.CLOSED_PORT: closing.carry,
     Kind.ROUTE: routing.carry,
+    Kind.DATABASE_PORT: safe_ports.bind_databases,
 }
 
 
 def carry(transfer: Transfer) -> None:
     """Edit the target's files, and note what the user must know about that."""
+    safe_ports.close_internal(transfer)
     for carrier in CARRIERS.values():
         carrier(transfer)
 
@@ -60,7 +63,7 @@ def reopened_ports(application: str, present: Contents, coming: Contents) -> Ite
             continue
         service = service_of(application, unit)
         warning = f"warning: {service}: the port {spelled(port)} is published again"
-        if database := exposed_database(port.address, port.port):
+        if database := exposed_database(port.address, port.port, port.protocol):
             warning += f", so {database} is open to the network: {BYPASS}"
         warning += "; to close it, deploy without that port"
         if instance_spec(unit, coming.parts[unit].content).is_compose_service:

@@ -68,4 +68,4 @@ def _record(transfer: Transfer, choice: Choice, closed: ClosedPort) -> None:
 def _open(transfer: Transfer, choice: Choice, closed: ClosedPort, file: ServiceFile) -> None:
     file.forget([choice])
     if now := transfer.present.get(file.service):
-        file.publish(now.public_among(closed))
+        file.publish([port for port in now.published if closed.covers(port.port, port.protocol)])

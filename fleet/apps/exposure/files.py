@@ -207,6 +207,18 @@ class ServiceFile:
             file.edit("PublishPort", remaining)
             file.edit("PodmanArgs", remaining_options)
 
+    def bind(self, port: Publish, address: str) -> None:
+        """Give a published port of a Compose service an address."""
+
+        def bound(value: str) -> list[str]:
+            ports = [] if "$" in value or "%" in value else values.publish(value)
+            if port not in ports:
+                return [value]
+            return [spelled(replace(one, address=address) if one == port else one) for one in ports]
+
+        for file in (self.publisher, *self.publisher.members):
+            file.edit("PublishPort", bound)
+
     def forget(self, dropped: Collection[Choice]) -> None:
         """Remove the lines that record some choices."""
         for choice, ports in choices.suspended([self.text]).items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from ..records import AppRecord, Checkout, Contents
+from ..records import AppRecord, Checkout, Contents, Reading
 from .evidence import Evidence
 
 
@@ -18,6 +18,8 @@ class Comparison(Struct, frozen=True):
     record: AppRecord | None = None
     #: Where the new release was read.
     checkout: Checkout | None = None
+    #: How its Compose file was translated, if it has one.
+    reading: Reading | None = None
     evidence: Evidence = Evidence()
     is_clone: bool = False
     is_administrator: bool = True

@@ -163,5 +163,6 @@ def _adopt(context: Context, unit: Unit, candidate: Candidate) -> None:
     if secret and context.secrets.setdefault(secret, users) != users:
         unit.text.refuse("labels", f"two middlewares would share the secret {secret}; rename one")
     unit.has_adopted_routes = True
+    unit.label_routes.append(candidate.text)
     unit.text.add_words("labels", "X-Argosy.Route", [candidate.text])
     unit.text.note("labels", f"Traefik labels become the route {candidate.text}", HAS_ROUTES)

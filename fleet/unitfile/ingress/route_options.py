@@ -106,6 +106,11 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
         return bool(self.password_secret or self.auth)
 
     @property
+    def keeps_out(self) -> bool:
+        """Whether it admits only some visitors.  A rate limit admits all."""
+        return bool(self.allow) or self.asks_for_login
+
+    @property
     def protections(self) -> dict[str, object]:
         """Those of :data:`PROTECTIONS` that are set, with their values."""
         return {field: value for field in PROTECTIONS if (value := getattr(self, field))}

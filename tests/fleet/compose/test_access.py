@@ -37,11 +37,6 @@ def test_the_network_with_the_default_route_decides(other: Any, attachment: Any,
     assert ("warning: web: ports: 8200: open on all addresses" in notes(found)) != is_bound
 
 
-def test_a_port_that_an_internal_network_would_keep_closed_gets_a_warning() -> None:
-    found = project({"web": {"ports": [PORT]}}, networks={"default": {"internal": True}})
-    assert "warning: web: ports: unlike under Compose" in notes(found) and "'--close-port web=80'" in notes(found)
-
-
 def test_ports_that_close_are_named_and_an_operator_is_not_locked_out() -> None:
     services = {"web": {"ports": [PORT]}}
     found = project(services, deployed=Deployed(LIVE), networks={"default": LOOPBACK})

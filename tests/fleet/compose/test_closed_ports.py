@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleet.apps import closed_ports
+from fleet.apps.deployed import Deployed
 from fleet.apps.project import Project, ProjectError
 from fleet.troubles.obstacles import of_container
 
@@ -59,8 +60,9 @@ def test_a_tcp_route_to_a_closed_port_is_named():
 
 
 def test_a_database_is_offered_no_route():
-    found = chosen({"web": {"ports": ports("15432:5432")}})
-    assert "--close-port web=5432" in notes(found) and "--route" not in notes(found)
+    live = Deployed({"shop-web.service": "[Container]\nImage=app:1\nPublishPort=15432:5432\n"})
+    found = chosen({"web": {"ports": ports("15432:5432")}}, deployed=live)
+    assert "--route" not in notes(found)
     found.files["web.container"] += "[X-Argosy]\nApplication=shop\n"
     assert [one.fix for one in of_container(spec(found))] == ["argosy app deploy . --name shop --close-port web=5432"]
 

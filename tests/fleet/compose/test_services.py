@@ -191,7 +191,7 @@ def test_keys_without_effect_get_a_note() -> None:
     assert notes(found) == "note: web: develop: has no effect: it is for 'docker compose watch'"
 
 
-@pytest.mark.parametrize(("address", "warns"), [("", True), ("0.0.0.0", False), ("127.0.0.1", False)])
-def test_a_published_database_is_named(address: str, warns: bool) -> None:
+@pytest.mark.parametrize(("address", "is_named"), [("", True), ("0.0.0.0", False), ("127.0.0.1", False)])
+def test_a_published_database_is_named(address: str, is_named: bool) -> None:
     found = project({"web": {"ports": [{"target": 5432, "published": "15432", "host_ip": address}]}})
-    assert ("5432 (PostgreSQL) is open to the network" in notes(found)) == warns
+    assert ("5432 (PostgreSQL) is published only on 127.0.0.1" in notes(found)) == is_named

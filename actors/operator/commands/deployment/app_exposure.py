@@ -44,7 +44,9 @@ async def for_rollback(call: Call, name: str, earlier: Contents, old_routes: boo
 
 async def for_restore(call: Call, name: str, saved: Contents, old_routes: bool) -> Carried:
     """Return a backup's release with the present or remembered choices and protections."""
-    present, _, _ = await _waiting(call, name)
+    present, _, remembered = await _waiting(call, name)
+    if remembered is not None and remembered.is_attempt:  # What was never live does not overrule a backup.
+        present = _live(call, name)
     return await _returning(call, name, Occasion.RESTORE, saved, present, old_routes)
 
 
@@ -53,9 +55,9 @@ async def _returning(
 ) -> Carried:
     if key_of(CLONES, name) in call.fleet.items(CLONES):
         return Carried(earlier, [])
-    if not any(MARK in text or choices.KEY in text for text in (*earlier.texts(), *present.texts())):
-        may_reopen = present.parts and any("PublishPort" in text for text in earlier.texts())
-        return Carried(earlier, list(carrying.reopened_ports(name, present, earlier)) if may_reopen else [])
+    may_reopen = present.parts and any("PublishPort" in text for text in earlier.texts())
+    if not may_reopen and not any(MARK in text or choices.KEY in text for text in (*earlier.texts(), *present.texts())):
+        return Carried(earlier, [])
     source = Contents() if old_routes else present
     chosen = choices.read(source.texts()) if occasion is Occasion.RESTORE else []
     new, notes = await _carry(call, await _transfer(call, name, occasion, earlier, source, chosen), earlier)
@@ -75,9 +77,12 @@ async def for_deployment(call: Call, args: DeployArguments, new: Contents) -> Ca
     if not waiting:
         return Carried(new, [])
     listed = choices.listed(waiting)
+    is_attempt = remembered is not None and remembered.is_attempt
     if _is_other_project(WaitingArguments(name, list(new.parts), args.is_named, args.checkout), remembered):
-        return Carried(new, [f"warning: the removed {name} seems to be another project, so this one lacks {listed}"])
-    notes = [f"note: {name} has remembered {listed} since its removal"] if remembered is not None else []
+        other = f"the {'failed' if is_attempt else 'removed'} {name}"
+        return Carried(new, [f"warning: {other} seems to be another project, so this one lacks {listed}"])
+    since = "its first attempt" if is_attempt else "its removal"
+    notes = [f"note: {name} has remembered {listed} since {since}"] if remembered is not None else []
     transfer = await _transfer(call, name, Occasion.DEPLOYMENT, new, present, waiting)
     if call.keeps_rights:
         transfer.refusal = "only an administrator's deployment can add a route"

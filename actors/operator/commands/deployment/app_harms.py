@@ -30,6 +30,7 @@ def harms_of(call: Call, args: DeployArguments, draft: Draft) -> list[Harm]:
         live=contents(call.fleet, name, draft.record.current if draft.record is not None else 0),
         record=draft.record,
         checkout=args.checkout,
+        reading=args.reading,
         evidence=args.evidence,
         is_clone=key_of(CLONES, name) in call.fleet.items(CLONES),
         is_administrator=not call.keeps_rights,

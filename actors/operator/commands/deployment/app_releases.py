@@ -36,7 +36,7 @@ from fleet.apps.records import (
     release_key,
 )
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose
-from fleet.apps.remembered import REMEMBERED
+from fleet.apps.remembered import REMEMBERED, at_first_attempt
 from fleet.apps.restore_record import RestoreRecord
 from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
@@ -355,8 +355,12 @@ async def _begin(
             begun = replace(begun, window=remembered.window)
         if begun.failed_migration and not has_window and not replaces_data:
             answer.notes.append(f"warning: {maintenance.outlasts_release(name, begun)}")
-        deployment = replace(_deployment_of(begun, draft, answer, is_forced), ends_remembering=ends_remembering)
         guards, steps = homes_transaction(call, draft.data)
+        is_attempt = is_first and not is_copy and not call.keeps_rights
+        if is_attempt and (attempt := at_first_attempt(new, checkout, remembered)) is not None:
+            steps = [*steps, commands.put(key_of(REMEMBERED, name), attempt.dump())]
+            ends_remembering = True
+        deployment = replace(_deployment_of(begun, draft, answer, is_forced), ends_remembering=ends_remembering)
         if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
             admit_update(call, name)
             deployment = replace(deployment, snapshots_yield=False, needs_way_back=True)
