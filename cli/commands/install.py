@@ -15,10 +15,11 @@ from fleet.ingress.records import IngressConfig
 from fleet.ingress.settings import check_settings
 from fleet.troubles.report import some
 
+from ..apps._own_project import can_ask
 from ..doctor import entrances
 from ..output import show
 from ..output.show import Answer, Table
-from ..provision import addition, deb, ssh_install
+from ..provision import addition, deb, security_updates, ssh_install
 from ..provision.join_tokens import FILE, labels_of, metadata_option, role_option, tunnel_of, wireguard_option
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from .acme_options import acme_options, read_authority, terms_of
@@ -73,7 +74,8 @@ def machine_add(
     """Install Argosy on Debian or Ubuntu machines, and join them to the cluster.
 
     The command connects over SSH, with your configuration and keys. It checks all machines before it changes any, and
-    is safe to interrupt and run again. --acme implies --ingress.
+    is safe to interrupt and run again. --acme implies --ingress. In a terminal, --bootstrap ends by asking
+    whether the machines may install security updates.
     """
     if wireguard is not None and len(destinations) > 1:
         die("--wireguard: each machine needs its own configuration; add one at a time", USAGE)
@@ -119,6 +121,8 @@ def machine_add(
     warnings = problems + (entrances.warnings(session) if ingress else [])
     if len(machines.value) > 1:
         warnings += _label_requests(machines.value)
+    if bootstrap and can_ask() and not click.get_current_context().params["as_json"]:
+        security_updates.offer(session)
     return Answer(data, table, warnings=warnings[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)
 
 
