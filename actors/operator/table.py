@@ -34,6 +34,7 @@ from .commands.backup import (
     backup_moments,
     cluster_backups,
     rebuilds,
+    release_backups,
     repository_listings,
     volume_backups,
 )
@@ -285,6 +286,7 @@ _ROWS = (
     _define(app_backup_verbs.INVENTORY, ADMINISTER, app_exports.show_inventory, is_logged=False),
     _define(app_backup_verbs.CHANGES, ADMINISTER, app_exports.show_changes, is_logged=False),
     _define(app_backup_verbs.NOTE_HISTORY, ADMINISTER, _backup_histories.note_history, is_logged=False),
+    _define(app_backup_verbs.NOTE_RELEASE_BACKUP, ADMINISTER, release_backups.note_backup, is_logged=False),
     _define(app_backup_verbs.READ_FILE, ADMINISTER, app_exports.read_file, is_logged=False),
     _define(app_backup_verbs.READ_LAYER, ADMINISTER, app_exports.read_layer, is_logged=False),
     _define(app_backup_verbs.READ_SECRET, ADMINISTER, app_exports.read_secret),

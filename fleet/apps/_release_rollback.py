@@ -29,6 +29,9 @@ class RollbackTurn(Turn):
         keeps its healthy instances, and the newly created parts that it depends on stay as well. The release ends when
         it is known whether the old services work again; if they do not, that is recorded as a relapse.
         """
+        if self._deployment.backup is not None:  # The release has ended before it had its backup.
+            self._deployment = replace(self._deployment, backup=None)
+            return Step(self._step().record, stops_backup=self._facts.backup is not None)
         if self._free_predecessors():
             return self._step()
         if self._needs_second_try():

@@ -13,6 +13,7 @@ from .._graph import reachable
 from ..causes import Cause
 from ..deploy._replacement import HELD_EXITS
 from ..deploy.census import Target
+from ..deploy.health import Run
 from ..records import Desired, VolumeOperation
 from ..records.units import Served
 from ..scheduling.start_order import Instance
@@ -40,6 +41,9 @@ class Step:
     proceeds: bool = False
     #: The stored unit files of the live release are to be overwritten with those of the new one.
     replaces_live: bool = False
+    #: The service that backs the application up before this release is to be started, or to be stopped.
+    starts_backup: bool = False
+    stops_backup: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +83,10 @@ class Facts:
     held: Collection[str] = ()
     #: The units whose previous runs have stopped answering.
     hanging: Collection[str] = ()
+    #: Whether the application has a service that backs it up.
+    has_repository: bool = False
+    #: The state of the service that backs it up before this release, once that is stored.
+    backup: Run | None = None
 
     def closed_among(self, part_of: Mapping[str, str], contents: Contents) -> set[str] | None:
         """Select the units whose routed ports are closed, or return None while that is unknown.

@@ -33,6 +33,11 @@ def of_task(unit: str, content: str, phase: str, reason: str) -> Operation | Non
     return None
 
 
+def release_backup_unit(application: str) -> str:
+    """The service that backs an application up before a release."""
+    return f"backup.{application}.release.service"
+
+
 def restore_unit(application: str) -> str:
     """The service that restores an application."""
     return f"restore.{application}.service"

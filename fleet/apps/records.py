@@ -212,6 +212,8 @@ class Release(Record, frozen=True, omit_defaults=True):
     due_jobs: tuple[str, ...] = ()
     #: The setup jobs without which it has gone on, each with the reason of its failure.  Those hosts drop them, too.
     failed_setups: dict[str, str] = {}
+    #: Why the backup that the cluster has made for it is unsafe, or why there is none; see ``release_backups.py``.
+    backup_problem: str = ""
 
     @property
     def commit(self) -> Commit | None:
@@ -296,6 +298,22 @@ class MaintenancePlan(Record, frozen=True, omit_defaults=True):
     since: float = 0.0  # when it opened the window, or found it open
 
 
+class PendingBackup(Record, frozen=True, omit_defaults=True):
+    """The backup that a release needs before it stops a service."""
+
+    #: The release fails without it.
+    is_required: bool = False
+    #: When its service was started, or 0 if that has not happened yet.
+    since: float = 0.0
+
+
+class BackupSchedule(Record, frozen=True, omit_defaults=True):
+    """The files of the service that backs an application up, and of its timer if one was started."""
+
+    service: str
+    timer: str = ""
+
+
 class SecondTry(Record, frozen=True):
     """The part whose two exits have failed a release, and the jobs that had been started by then."""
 
@@ -310,7 +328,7 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     ``snapshots``.  Each writes the whole record, unless that has changed meanwhile.  These invariants hold:
 
     - In ``FETCHING``, no part is beyond ``PLACED``, so nothing runs with a new file.
-    - In ``ROLLING`` and ``PRUNING``, ``snapshots`` and ``restores`` are empty, so the data is ready for a start.
+    - In ``ROLLING`` and ``PRUNING``, ``backup``, ``snapshots`` and ``restores`` are empty, so the data is ready.
     - In ``PRUNING``, every part in ``waits`` is ``DONE``.
     """
 
@@ -354,6 +372,10 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     second_try: SecondTry | None = None
     #: The jobs that run after the services that they prepare, each with the units that are yet to get their new run.
     repeats: dict[str, tuple[str, ...]] = {}
+    #: It is set until the backup has been made, or was given up.
+    backup: PendingBackup | None = None
+    #: The backups that the application had before it was removed. They are set up again when the release goes live.
+    resumes: BackupSchedule | None = None
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):

@@ -40,11 +40,12 @@ from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import _predecessors, _second_try, failed_images, maintenance, readiness, replicas, wording
+from . import _predecessors, _second_try, failed_images, maintenance, readiness, release_backups, replicas, wording
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
+from .data_jobs import release_backup_unit
 from .parts import Seen, dependents_first
-from .records import AppRecord, Change, MaintenancePlan, Moment, Part, Phase, Progress, Stage
+from .records import AppRecord, Change, MaintenancePlan, Moment, Part, PendingBackup, Phase, Progress, Stage
 from .release_edits import Delete, Edit, Halt, Put, Roll, Unblock, needs_rollout, start_edits
 from .release_history import fail, finish, with_snapshots
 
@@ -142,8 +143,8 @@ class _Turn(RollbackTurn):
         """Prepare the release, so that it fails before it changes a running service if it can be seen to fail.
 
         New units are placed but not started, and their machines pull the images. Then, as far as the release needs it,
-        the maintenance window is opened, snapshots are taken and data is restored. After that, the rolling phase
-        begins.
+        a backup is made, the maintenance window is opened, snapshots are taken and data is restored. After that, the
+        rolling phase begins.
         """
         facts = self._facts
         changes = self._release.changes
@@ -183,6 +184,8 @@ class _Turn(RollbackTurn):
             raise ReleaseFailure(unit, f"no suitable machine had its image after {FETCH_S:g} s", cause)
         if waiting or self._edits or self._is_obstructed():
             return self._step()
+        if self._deployment.backup is not None:
+            return self._await_backup(self._deployment.backup)
         plan = self._deployment.maintenance
         if plan is not None and not self._quiesce(plan):
             return self._step()
@@ -232,6 +235,20 @@ class _Turn(RollbackTurn):
         part = parts.get(unit) or parts.get(names.parse(unit).template)
         images = images_in(part.content) if part is not None else []
         return cause_of_pull(images[-1], answer) if images else Cause.REGISTRY
+
+    def _await_backup(self, pending: PendingBackup) -> Step:
+        """Start the backup, and wait while the old version serves. The backup's service reports its own success."""
+        facts = self._facts
+        if not pending.since and facts.has_repository:
+            self._deployment = replace(self._deployment, backup=replace(pending, since=self._now))
+            return replace_field(self._step(), starts_backup=True)
+        why = "the application's backups were ended"
+        if pending.since:
+            why = release_backups.reason_to_give_up(pending, facts.backup, self._now)
+        if not why:
+            return self._step()
+        unit = release_backup_unit(facts.application)
+        return Step(release_backups.without_backup(self._record, unit, why), stops_backup=True)
 
     def _quiesce(self, plan: MaintenancePlan) -> bool:
         """Open the maintenance window, and stop the services that depend on the release's jobs.

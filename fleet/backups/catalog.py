@@ -25,6 +25,10 @@ _RELEASE_TAG = "argosy-release="
 _OMITS_TAG = "argosy-omits-data"
 _APART_TAG = "argosy-apart"
 _WAY_BACK_TAG = "argosy-way-back="
+_BEFORE_RELEASE_TAG = "argosy-before-release="
+#: How many of the backups that releases have made stay in any case, and for how many days unless a rule says more.
+RELEASE_BACKUPS_KEPT = 10
+RELEASE_BACKUP_DAYS = 7
 #: Seconds after which a snapshot without a manifest cannot belong to a backup that is still being made.
 ORPHAN_S = 2 * 24 * 3600.0
 
@@ -46,6 +50,7 @@ class AppBackup(Struct, frozen=True):
     failed_migration: int = 0  # it is *marked*: it was made in the window that this release had left open
     is_inherited: bool = False  # this cluster made it before a recovery
     is_ahead: bool = False  # it is dated in the future
+    before_release: int = 0  # the release that has waited for it
 
     @property
     def is_from_here(self) -> bool:
@@ -87,6 +92,11 @@ def image_tag(digest: str) -> str:
 def migration_tag(release: int) -> str:
     """The tag that marks a backup from the maintenance window of a failed release."""
     return f"{MIGRATION_TAG}{release}"
+
+
+def before_release_tag(release: int) -> str:
+    """The tag of a manifest that was saved while a release waited for it."""
+    return f"{_BEFORE_RELEASE_TAG}{release}"
 
 
 def manifest_tags(release: int, parts: Iterable[Snapshot], omits_data: bool, is_apart: bool = False) -> list[str]:
@@ -133,6 +143,7 @@ def _backup(manifest: Snapshot, parts: Mapping[str, Snapshot]) -> AppBackup:
         missing=tuple(key.partition("/")[2].rstrip("/") for key in keys if key not in parts),
         is_apart=_APART_TAG in manifest.tags,
         failed_migration=_number(manifest, MIGRATION_TAG),
+        before_release=_number(manifest, _BEFORE_RELEASE_TAG),
     )
 
 
@@ -224,7 +235,7 @@ def expired(
         return []
     own = {one.id: one for one in snapshots if one.series == series_of(application) and may_delete(one)}
     counted = [one for one in backups if one.id in own]
-    kept = backup_policy.kept([_candidate(one) for one in counted], policy)
+    kept = _kept(counted, policy, now)
     if counted and (mark := counted[-1].failed_migration):
         # The backup from before this migration is marked too if an earlier one had left the same window open.
         kept.update([number for number, one in enumerate(counted) if one.failed_migration != mark][-1:])
@@ -242,9 +253,21 @@ def expired(
     return [one for one in own.values() if one.id not in needed and (one.id in known or now - one.time > ORPHAN_S)]
 
 
+def _kept(backups: Sequence[AppBackup], policy: Policy, now: float) -> set[int]:
+    """Return the positions of the backups that stay. Those before releases are counted apart, so they displace none."""
+    regular = [number for number, one in enumerate(backups) if not one.before_release]
+    positions = backup_policy.kept([_candidate(backups[number]) for number in regular], policy)
+    kept = {regular[position] for position in positions}
+    since = now - max(policy.daily, RELEASE_BACKUP_DAYS) * 86400
+    recent = [number for number, one in enumerate(backups) if one.before_release and one.time > since]
+    kept.update(recent[-RELEASE_BACKUPS_KEPT:])
+    # The newest backup and the newest safe one stay, whatever has made them.
+    return kept | backup_policy.kept([_candidate(one) for one in backups], Policy(keep=1))
+
+
 def takeover(snapshots: Sequence[Snapshot], application: str, policy: Policy, now: float) -> backup_policy.Takeover:
-    """What ``--take-over`` deletes of an application's backups."""
-    backups = backups_of(snapshots, application)
+    """What ``--take-over`` deletes of an application's regular backups."""
+    backups = [one for one in backups_of(snapshots, application) if not one.before_release]
     own = [_candidate(one) for one in backups if one.is_own]
     return backup_policy.takeover(own, [_candidate(one) for one in backups if not one.is_own], policy, now)
 

@@ -21,6 +21,9 @@ RESUME_S = 900.0
 #: The value of ``--keep`` in the stored service of a policy that keeps everything.
 _KEEP_ALL = 1_000_000
 _BACKUP = re.compile(rf"^ExecStart={PROGRAM} backup (\S+) --keep=(\d+) --max-pause=([\d.]+)$", re.MULTILINE)
+#: The variable of a backup's service with the number of the release that waits for it.
+RELEASE_VARIABLE = "ARGOSY_BACKUP_RELEASE"
+_RELEASE = re.compile(rf"^Environment={RELEASE_VARIABLE}=(\d+)$", re.MULTILINE)
 
 _UNIT = """[Unit]
 Description={description}
@@ -42,9 +45,20 @@ def backup_unit(application: str, is_extra: bool = False) -> str:
     return f"backup.{application}.extra.service" if is_extra else f"backup.{application}.service"
 
 
+def release_backup_file(regular: str, release: int) -> str:
+    """Return the file of the service that backs up before a release. It has the settings of the ``regular`` one."""
+    return regular.replace("[Service]\n", f"[Service]\nEnvironment={RELEASE_VARIABLE}={release}\n", 1)
+
+
+def release_in(text: str) -> int:
+    """Return the release for which a service with this file makes its backup, or 0 if it is a regular one."""
+    found = _RELEASE.search(text)
+    return int(found[1]) if found else 0
+
+
 def application_of(unit: str) -> str:
     """The application of a :func:`backup_unit`; empty for any other unit."""
-    match = re.fullmatch(r"backup\.([^.]+)(\.extra)?\.service", unit)
+    match = re.fullmatch(r"backup\.([^.]+)(\.extra|\.release)?\.service", unit)
     return match[1] if match else ""
 
 
@@ -66,7 +80,8 @@ def clone_unit(clone: str) -> str:
 def is_unit_of(application: str, unit: str) -> bool:
     """Return whether a name is that of a unit which backs an application up or restores it."""
     name = re.escape(application)
-    return bool(re.fullmatch(rf"backup\.{name}(\.timer|(\.extra)?(\.\d+)?\.service)|restore\.{name}\.service", unit))
+    service = r"(\.extra|\.release)?(\.\d+)?\.service"
+    return bool(re.fullmatch(rf"backup\.{name}(\.timer|{service})|restore\.{name}\.service", unit))
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +94,7 @@ class BackupTask:
     max_pause: float = PAUSE_S
     policy: Policy | None = None  # replaces ``keep``
     is_frequent: bool = False  # the repository is checked and pruned only about once a day
+    before_release: int = 0  # the release that waits for this backup; see :func:`release_backup_file`
 
     def __post_init__(self) -> None:
         BackupJob((), self.repository, max_pause=self.max_pause)
@@ -110,7 +126,9 @@ class BackupTask:
             policy = Policy.of_unit(text, int(found[2]))
             address = backups.repository_in(text)
             explicit = None if policy.is_plain else policy
-            return cls(found[1], address, policy.keep, float(found[3]), explicit, FREQUENT_LINE in text)
+            return cls(
+                found[1], address, policy.keep, float(found[3]), explicit, FREQUENT_LINE in text, release_in(text)
+            )
         except ValueError:
             return None
 

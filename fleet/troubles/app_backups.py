@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from ..apps.data_jobs import release_backup_unit
+from ..apps.records import AppRecord
 from ..backups import tasks
 from ..backups.tasks import BackupTask
 from ..records import StateRecord
 from . import units
-from .trouble import Subject, Trouble, argosy
+from .releases import UNDONE_S
+from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
 
 
@@ -32,6 +35,35 @@ def of_task(copy: Copy, content: str, state: StateRecord, now: float) -> Trouble
         remedy=f"'{argosy('unit', 'logs', copy.unit)}' shows the error. Only if {app} was removed, end its backups "
         f"with '{end}'. Otherwise fix the error, and run the backup again",
     )
+
+
+def of_release(app: str, record: AppRecord, now: float) -> tuple[Trouble, float] | None:
+    """The trouble of a release that has gone on without a safe backup, and when that stops counting.
+
+    A later release that has its backup ends it, too.
+    """
+    release = next((one for one in reversed(record.releases) if one.backup_problem or one.backed_up), None)
+    if release is None or not release.backup_problem:
+        return None
+    until = (release.ended or now) + UNDONE_S
+    if now >= until:
+        return None
+    lack = "with an unsafe backup" if release.backed_up else "without a backup"
+    trouble = Trouble(
+        id=id_of(Kind.BACKUP_FAILED, app, "release", str(release.number)),
+        kind=Kind.BACKUP_FAILED,
+        severity=Severity.WARNING,
+        subject=Subject.APP,
+        name=app,
+        app=app,
+        summary=f"release {release.number} of {app} has gone on {lack}",
+        reason=release.backup_problem,
+        since=release.began,
+        remedy="Fix the cause before the next release, and check that a backup succeeds",
+        fix=argosy("app", "backup", app),
+        details=argosy("unit", "logs", release_backup_unit(app)),
+    )
+    return trouble, until
 
 
 def _of_restore(failure: Trouble) -> Trouble:

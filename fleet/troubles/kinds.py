@@ -158,7 +158,8 @@ KINDS = {
     Kind.BACKUP_FAILED: Row(
         Check.BACKUPS,
         ("failed backup of", "failed backups"),
-        "A backup or its verification fails, or a backup is unsafe even though pausing is enabled.",
+        "A backup or its verification fails, or a backup is unsafe even though pausing is enabled. Also for a day "
+        "after a release has gone on [without a safe backup](../guides/failed-release.md#local-volumes).",
     ),
     Kind.BACKUP_OVERDUE: Row(
         Check.BACKUPS,

@@ -9,10 +9,12 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import Item
+from fleet.apps.data_jobs import release_backup_unit
 from fleet.apps.host_names import instance_of
 from fleet.apps.parts import Seen
 from fleet.apps.records import owner_of, set_of
 from fleet.apps.release_edits import Delete, Edit, Halt, Put, Revert, Roll, Supersede, Unblock
+from fleet.backups import tasks
 from fleet.causes import Cause
 from fleet.deploy import _overlap, health, rollout
 from fleet.deploy.health import Run
@@ -105,6 +107,13 @@ class UnitStates:
                 phase = Phase.DONE if is_job or run.has_ended else Phase.UP
             instances.append(Instance(unit, phase, is_job))
         return start_order.deciding(instances)
+
+    def backup_before(self, application: str, number: int) -> Run | None:
+        """Return the state of the service that backs an application up before a release, if it is stored."""
+        unit = release_backup_unit(application)
+        if unit not in self.stored or tasks.release_in(self.stored[unit].record.content) != number:
+            return None
+        return self._judge(unit, self.stored[unit].record)
 
     def _part(self, application: str, name: str) -> Seen:
         stored = self.stored

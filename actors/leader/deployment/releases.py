@@ -24,6 +24,7 @@ from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
 from fleet.apps.remembered import REMEMBERED
+from fleet.backups import tasks
 from fleet.deploy.health import Run
 from fleet.ingress.pauses import PAUSES
 from fleet.records import (
@@ -54,6 +55,7 @@ from ...stored_versions import StoredVersions
 from ..indexed import IndexedActor
 from ..leader_actor import Round, Transaction
 from ..scheduling.scheduler import Stranded, Unplaced
+from . import backup_units
 from ._hanging_sites import HangingSites
 from .app_units import UnitStates, Verdicts, transaction
 from .failure_logs import RecentStates, keep_log
@@ -371,6 +373,8 @@ class Releases(IndexedActor):
             awaited=units.awaited,
             held={name_in(PAUSES, key) for key in self.items(PAUSES)},
             hanging=self._hanging_sites.hanging().intersection(self._overlaps[name]),
+            has_repository=tasks.backup_unit(name) in units.stored,
+            backup=units.backup_before(name, newest.number) if record.deployment.backup is not None else None,
         )
         step = release.step(record, facts)
         unit_count = sum(len(part.runs) for part in seen.values())
@@ -386,6 +390,9 @@ class Releases(IndexedActor):
             for (restore_key, item), operation in zip(restore_items.items(), restores, strict=True):
                 guards.append(commands.modified_at(restore_key, item.mod))
                 writes.append(commands.put(restore_key, operations.proceed(operation).dump()))
+        backup_guards, backup_writes = backup_units.transaction(name, record, step, units.stored)
+        guards += backup_guards
+        writes += backup_writes
         app_key = key_of(APPS, name)
         updated = step.record
         if updated is None or updated.current != record.current:

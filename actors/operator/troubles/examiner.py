@@ -111,11 +111,17 @@ class Examiner:
         if key.startswith(VOLUMES):
             return self._of_volume(key)
         if key.startswith(APPS):
-            record = self._fleet.find(AppRecord, APPS, name := name_in(APPS, key))
-            found = releases.of_app(name, record, now) if record is not None else None
-        else:
-            found = self._of_rollout(key, now)
+            return self._of_application(name_in(APPS, key), now)
+        found = self._of_rollout(key, now)
         return Verdict([found[0]], found[1]) if found is not None else _FINE
+
+    def _of_application(self, name: str, now: float) -> Verdict:
+        record = self._fleet.find(AppRecord, APPS, name)
+        if record is None:
+            return _FINE
+        found = list(filter(None, (releases.of_app(name, record, now), app_backups.of_release(name, record, now))))
+        ends = [until for _, until in found if until is not None]
+        return Verdict([trouble for trouble, _ in found], min(ends, default=None))
 
     def copy(self, unit: str, machine: str = "") -> Copy:
         """A unit with its application, and the name of a machine."""

@@ -56,6 +56,20 @@ class RestoreArguments(RepositoryArguments, frozen=True):
     keep_release: Annotated[bool, Since(KEEPS_RELEASE)] = False
 
 
+class InventoryArguments(AppArguments, frozen=True):
+    """``before_release``: the release that waits for the backup, if one does."""
+
+    before_release: int = 0
+
+
+class ReleaseBackupArguments(AppArguments, frozen=True):
+    """The backup that was made for a release; ``unsafe``: why it may not restore consistently."""
+
+    release: int
+    backup: Annotated[str, Meta(max_length=64)]
+    unsafe: Annotated[str, Meta(max_length=1000)] = ""
+
+
 class KeepImagesArguments(RepositoryArguments, frozen=True):
     """``releases``: those of which the repository has this cluster's backups."""
 
@@ -207,9 +221,10 @@ PLAN_RESTORE = Verb("app.plan-restore", RestoreArguments).answering(RestorePlan)
 RESTORE = Verb("app.restore", RestoreArguments).answering(Task)
 TASK = Verb("app.backup-task", UnitArguments).answering(Task)
 
-INVENTORY = Verb("app.backup-inventory", AppArguments)
+INVENTORY = Verb("app.backup-inventory", InventoryArguments)
 CHANGES = Verb("app.backup-changes", AppArguments).answering(Changes)
 NOTE_HISTORY = Verb("app.backup-history", HistoryArguments)
+NOTE_RELEASE_BACKUP = Verb("app.backup-before-release", ReleaseBackupArguments)
 READ_FILE = Verb("app.backup-file", FileArguments)
 READ_LAYER = Verb("app.backup-layer", LayerArguments)
 READ_SECRET = Verb("app.backup-secret", StoredSecretArguments)

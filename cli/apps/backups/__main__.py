@@ -12,7 +12,7 @@ from fleet._url_passwords import without_password
 from fleet.apps.data_jobs import PROGRAM
 from fleet.backups.jobs import FREQUENT_VARIABLE
 from fleet.backups.policy import VARIABLE, Policy
-from fleet.backups.tasks import BackupTask
+from fleet.backups.tasks import RELEASE_VARIABLE, BackupTask
 from kernel.errors import ArgosyError, Failed
 from runners.backup import repository
 from transport.local import SOCKET_NAME
@@ -44,7 +44,13 @@ def main() -> int:
             policy_text = os.environ.get(VARIABLE)
             policy = Policy.parse(policy_text) if policy_text else None
             task = BackupTask(
-                args.application, address, args.keep, args.max_pause, policy, FREQUENT_VARIABLE in os.environ
+                application=args.application,
+                repository=address,
+                keep=args.keep,
+                max_pause=args.max_pause,
+                policy=policy,
+                is_frequent=FREQUENT_VARIABLE in os.environ,
+                before_release=int(os.environ.get(RELEASE_VARIABLE, "0")),
             )
             _report_repository(session, address)
             if task.is_of_cluster:

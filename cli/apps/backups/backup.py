@@ -13,6 +13,9 @@ holds the release with its files and secrets, and names the parts. The steps are
 7. Check the repository if that is due, and delete the backups that have expired.
 8. Tell the cluster how far back the remaining backups reach, and what this one has cost.
 
+The service ``backup.APP.release.service`` takes the same steps while a release waits for it, and reports its backup to
+that release after step 6. See ``fleet/apps/release_backups.py``.
+
 A run that cannot make its backup during a restore is *skipped*: it stops its own service, which so neither succeeds nor
 fails. One that has made it leaves out step 7, which could delete the backup that is being restored.
 
@@ -85,6 +88,10 @@ START_S = 300.0
 _LOG_LINES = 5
 
 
+class _NotAwaited(Failed):
+    """Raised when a backup is made for a release that has stopped waiting for it."""
+
+
 def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
     """Take all steps of a backup as the service ``unit``, and return its exit status.
 
@@ -103,9 +110,16 @@ def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
             logger.info("old images have given way, so the backup is repeated")
             backups.append(_make_backup(session, task, unit))
 
+    def back_up_again() -> None:
+        if not task.before_release:  # Otherwise the release has gone on, so this is left to the next backup.
+            add_backup()
+
     was_repaired = False
     try:
         add_backup()
+    except _NotAwaited as reason:
+        logger.info("the backup is skipped, because %s", reason)
+        return 0
     except (Failed, VolumeError) as error:
         if _is_restoring(session, task):
             return _skip(session, task, unit)
@@ -113,15 +127,19 @@ def back_up(session: ClientSession, task: BackupTask, unit: str) -> int:
         if not was_repaired and not (task.is_frequent and upkeep.makes_room(task.rules, is_own, str(error))):
             raise
         add_backup()
-    flaw = (
-        None if _is_restoring(session, task) else upkeep.after_backup(task.rules, is_own, add_backup, task.is_frequent)
-    )
+    if task.before_release:
+        made = backups[-1][0]
+        session.call(verbs.NOTE_RELEASE_BACKUP(task.application, task.before_release, made.id, made.unsafe))
+    flaw = None
+    if not _is_restoring(session, task):
+        flaw = upkeep.after_backup(task.rules, is_own, back_up_again, task.is_frequent)
     if was_repaired and flaw is not Flaw.DAMAGED:
         flaw = Flaw.REPAIRED
     backup, cost = backups[-1]
     if unit == tasks.backup_unit(task.application):
         _report_history(session, task, cost)
-    return exit_status(_why_unsafe(backup), flaw)
+    # A release reports by itself that its backup is unsafe.
+    return exit_status(None if task.before_release else _why_unsafe(backup), flaw)
 
 
 def _is_restoring(session: ClientSession, task: BackupTask) -> bool:
@@ -225,6 +243,8 @@ class _Attempt:
         instants = (self._captured_by(part, inventory) for part in parts if part.volume != IMAGE and not part.dump)
         if not _changes.precede(instants, _changes.first_since(before, after)):
             return None
+        if self._task.before_release:
+            self._read_inventory()  # This fails if the release has gone on, and so may have changed the data.
         self._save_manifest(manifest, inventory, parts, is_apart, after.ways_back)
         _log_caveats(inventory)
         return self._find_backup()
@@ -232,8 +252,11 @@ class _Attempt:
     # -- reading the application (step 1) ----------------------------------------------------------
 
     def _read_inventory(self) -> Inventory | None:
-        """Return what the backup must save, or None while a release is being deployed."""
-        reply = self._session.call(verbs.INVENTORY(self._task.application))
+        """Return what the backup must save, or None while a release is being deployed that does not wait for it."""
+        release = self._task.before_release
+        reply = self._session.call(verbs.INVENTORY(self._task.application, before_release=release))
+        if reply is None and release:
+            raise _NotAwaited(f"release {release} no longer waits for it")
         return msgspec.convert(reply, Inventory) if reply is not None else None
 
     def _read_changes(self) -> Changes:
@@ -403,6 +426,8 @@ class _Attempt:
         logger.info("saving release %d, with its files and secrets", inventory.release)
         tags += [f"{POLICY_TAG}{self._task.rules}", *inventory.settings.tags()]
         tags += map(catalog.way_back_tag, ways_back)
+        if self._task.before_release:
+            tags.append(catalog.before_release_tag(self._task.before_release))
         self._save_stream(MANIFEST, lambda: [manifest], tags)
 
     def _find_parts(self, inventory: Inventory) -> list[Snapshot]:

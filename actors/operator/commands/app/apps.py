@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import prefix_end
 from fleet._url_passwords import without_password
-from fleet.apps import _setup_jobs, maintenance, remembered, way_back
+from fleet.apps import _setup_jobs, maintenance, release_backups, remembered, way_back
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.records import APPS, KEEP_MAX, KEEP_MIN, AppRecord, Deployment, Phase, Release, release_key
 from fleet.apps.release_history import trimmed
@@ -243,7 +243,7 @@ def _releases(name: str, record: AppRecord) -> list[ReleaseRow]:
             culprit=one.culprit,
             backup=one.backup,
             undoes=one.undoes or None,
-            warning="; ".join(filter(None, (_about_snapshots(one), _setup_jobs.about_failures(name, one)))),
+            warning=_warning(name, one),
             relapse=one.relapse,
             interrupted=one.interrupted,
             rehearsal=one.rehearsal or None,
@@ -260,6 +260,21 @@ def _releases(name: str, record: AppRecord) -> list[ReleaseRow]:
         )
         for one in record.releases
     ]
+
+
+def _warning(name: str, release: Release) -> str:
+    found = (_about_backup(release), _about_snapshots(release), _setup_jobs.about_failures(name, release))
+    return "; ".join(filter(None, found))
+
+
+def _about_backup(release: Release) -> str:
+    if not release.backup_problem:
+        return ""
+    if release.backed_up:
+        return (
+            f"backup {release.backed_up[:8]} from before release {release.number} is unsafe ({release.backup_problem})"
+        )
+    return f"release {release.number} has gone on without a backup of its local volumes: {release.backup_problem}"
 
 
 def _about_snapshots(release: Release) -> str:
@@ -281,6 +296,8 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
     elif deployment is not None:
         state = {Phase.RETURNING: "rolling-back", Phase.REMOVING: "removing"}.get(deployment.phase, "deploying")
         detail = f"release {newest.number}" if state == "deploying" else detail
+        if release_backups.is_awaited(record, newest.number):
+            detail += " waits for its backup"
     elif not record.current:
         state = "failed"
     elif ailing := [row for row in services if row.healthy < row.units or row.state == "missing"]:

@@ -13,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from brain.store import Store, prefix_end
-from fleet.apps import way_back
+from fleet.apps import release_backups, way_back
 from fleet.apps.project import scoped
 from fleet.apps.records import AppRecord, Contents
 from fleet.backups import image_tags, storage
@@ -51,14 +51,19 @@ from ...fleet_mirror import FleetMirror
 from ...verbs import blob
 from ...verbs import volume as volume_verbs
 from ...verbs.app import AppArguments
-from ...verbs.app_backup import FileArguments, LayerArguments, StoredSecretArguments
+from ...verbs.app_backup import FileArguments, InventoryArguments, LayerArguments, StoredSecretArguments
 from . import app_settings, app_tasks, app_trust
 
 
-async def show_inventory(call: Call, args: AppArguments) -> Inventory | None:
-    """Return what a backup must hold, or None during a deployment, when the data may fit neither release."""
+async def show_inventory(call: Call, args: InventoryArguments) -> Inventory | None:
+    """Return what a backup must hold, or None during a deployment, when the data may fit neither release.
+
+    The backup before a release gets its answer only while that release waits for it.
+    """
     await catch_up(call, args.name)
-    if find_app(call.fleet, args.name).deployment:
+    record = find_app(call.fleet, args.name)
+    is_due = release_backups.is_awaited(record, args.before_release) if args.before_release else not record.deployment
+    if not is_due:
         return None
     saved = await live_inventory(call, args.name)
     settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
