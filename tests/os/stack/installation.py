@@ -36,7 +36,7 @@ WantedBy=multi-user.target
 _OVERRIDE = f"""services:
   db:
     stop_grace_period: 2m
-    ports: ["{DATABASE_PORT}:{DATABASE_PORT}"]
+    ports: ["0.0.0.0:{DATABASE_PORT}:{DATABASE_PORT}"]
   files:
     build: .
     init: true

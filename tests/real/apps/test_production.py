@@ -62,7 +62,7 @@ def test_the_printed_commands_lead_to_a_clean_report(tmp_path: Path) -> None:
         site.ok("ingress", "enable")
         run("argosy app deploy . --route web=shop.test,tls=none")
         wait_until("the database", lambda: site.inside("shop-db", "pg_isready", "-h", "127.0.0.1").returncode == 0)
-        assert accepts_connections()
+        assert not accepts_connections() and site[1].run("bash", "-c", ": </dev/tcp/127.0.0.1/5432").returncode == 0
         own = {
             "PASSWORD_FILE": "../password",
             "REPOSITORY": str(tmp_path / "backups"),

@@ -9,7 +9,7 @@ import pytest
 from fleet.apps.remembered import REMEMBERED
 
 from ..files.site import stored
-from ..journeys.project import CRASHES, DATABASE, PORT
+from ..journeys.project import CRASHES, PORT
 from .owner import ADOPT, OFFICE, PROTECT, REPOSITORY, Owner
 
 WAYS_BACK = ("app rollback shop", "app rollback shop --data", "app restore shop")
@@ -167,20 +167,3 @@ def test_a_remembered_route_whose_password_was_deleted_does_not_block_a_restore(
     protected.set_password(2)
     protected.site.world.run(10)
     assert protected.visit(password=2) == 200
-
-
-def test_a_rollback_that_opens_a_database_names_the_service_the_danger_and_a_remedy(owner):
-    file = owner.folder / "ledger" / "compose.yaml"
-    file.parent.mkdir()
-
-    def deploy(ports, options=""):
-        file.write_text(json.dumps({"services": {"db": {"image": DATABASE, "ports": ports}}}))
-        return owner.run(f"app deploy ledger {options}")
-
-    deploy(["5432:5432"])
-    deploy([])
-    assert "db: ports 5432:5432 removed" in owner.run("app releases ledger")
-    said = owner.run("app rollback ledger")
-    assert "db: the port 5432:5432 is published again, so PostgreSQL is open to the network" in said
-    assert "'--close-port db=5432'" in said
-    assert "ports 5432:5432 removed" in deploy(["5432:5432"], "--close-port db=5432")

@@ -137,7 +137,9 @@ class Containers:
         self.starts[application] += 1
         host = command.create["HostConfig"]
         bindings = (host.get("PortBindings") or {}).values()
-        published = frozenset(int(binding["HostPort"]) for group in bindings for binding in group)
+        published = frozenset(
+            int(binding["HostPort"]) for group in bindings for binding in group if binding.get("HostIp") != "127.0.0.1"
+        )
         container = Container(
             application=application,
             service=service,

@@ -76,7 +76,7 @@ def write_shop(
         },
     }
     if is_awkward:
-        services["db"]["ports"] = [f"{DATABASE_PORT}:{DATABASE_PORT}"]
+        services["db"]["ports"] = [f"0.0.0.0:{DATABASE_PORT}:{DATABASE_PORT}"]
     if is_confined:  # Only administrators may give a container a port or a path of its machine.
         services[web] |= {"ports": [], "volumes": []}
     _write(folder / APP, services)
