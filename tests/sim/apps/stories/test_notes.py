@@ -12,7 +12,7 @@ from ....mock_session import mock_session
 from .desk import open_desk
 
 RESTARTS = "each restart loses what a container has written"
-EXPOSED = "5432 (PostgreSQL) is open to the network"
+WARNING = "127.0.0.1 is reachable only from the machine"
 
 
 @pytest.fixture
@@ -22,13 +22,14 @@ def desk(tmp_path):
 
 
 def test_old_notes_are_left_out_unless_everything_is_asked_for(desk):
+    desk.edit("8080:80", "127.0.0.1:8080:80")
     assert "becomes a replicated block volume" in desk.run("app deploy .")
     desk.edit("THEME: light", "THEME: light, API_TOKEN: a-long-token")
     notes = [line for line in desk.run("app deploy .").splitlines() if line.startswith("note: ")]
     assert notes == ["note: web: environment: stored as secrets: API_TOKEN, DB_PASSWORD"]
     for command in ("app plan .", "app deploy . --verbose", "app deploy . --json"):
         output = desk.run(command)
-        assert RESTARTS in output and EXPOSED in output
+        assert RESTARTS in output and WARNING in output
 
 
 def test_a_service_that_gains_or_loses_replicas_is_neither_removed_nor_new(desk):
@@ -104,8 +105,9 @@ def test_warnings_are_printed_although_the_client_stops_following(desk):
         if verb == "app.status":
             raise KeyboardInterrupt
 
+    desk.edit("8080:80", "127.0.0.1:8080:80")
     desk.site.before_request = interrupt
-    assert EXPOSED in desk.site.run("app", "deploy", desk.folder).stdout
+    assert WARNING in desk.site.run("app", "deploy", desk.folder).stdout
 
 
 def test_many_sites_are_listed_only_when_a_route_changes(desk):
