@@ -19,7 +19,7 @@ import click
 from cli.apps.compose import compose_file, read_translator
 from cli.apps.disk import LocalDisk
 from cli.apps.folder import units_of
-from fleet.apps import closed_ports, storage, stored_routes
+from fleet.apps import closed_ports, database_ports, storage, stored_routes
 from fleet.apps import storage_choices as choices
 from fleet.apps.choices import Changes, Choice, Kind
 from fleet.apps.path_volumes import PathRewriter
@@ -136,9 +136,19 @@ def _closed_ports(spec: UnitSpec) -> Iterator[str]:
             yield closed_ports.ClosedPort(_service(spec), port.port, port.port, port.protocol).choice.subject
 
 
+def _open_databases(spec: UnitSpec) -> list[Choice]:
+    """The choices that keep the ports of databases from being bound to the loopback address."""
+    published = spec.container.publish if spec.container is not None else []
+    return [
+        database_ports.kept_open(_service(spec), port.port) for port in published if exposed_database("", port.port)
+    ]
+
+
 def _judge(folder: Path, result: Judgement) -> None:
     """Choose the options from the plain translation, and judge the translation that has them."""
-    plain = read_translator(folder, _APPLICATION)()
+    translate = read_translator(folder, _APPLICATION)
+    # With the databases' ports as the file writes them, the units tell which of those --close-port can close.
+    plain = translate(joins=[choice for spec in _specs(translate(), []) for choice in _open_databases(spec)])
     specs, adopts = _specs(plain, []), bool(plain.offered_routes)
     omitted = [_service(spec) for spec in specs if adopts and spec.container and "traefik" in spec.container.image]
     specs = [spec for spec in specs if _service(spec) not in omitted]

@@ -56,7 +56,7 @@ def test_its_output_says_nothing_of_what_only_production_would_have(team: Team) 
     volumes = {"rows": {}, "receipts": {"external": True}}
     team.write(2, services(web={"volumes": [f"rows:{ROWS}"]}, cache=cache) | {"volumes": volumes})
     output = team.preview()
-    assert "open to the network" not in output and "the cluster's volume" not in output
+    assert "6379 (Redis)" not in output and "the cluster's volume" not in output
     assert "left out of the clone" in output
 
 
