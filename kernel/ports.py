@@ -7,7 +7,7 @@ real; ``kernel/sim.py`` implements them with virtual time and drawn faults.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from kernel.errors import ArgosyError
@@ -180,6 +180,12 @@ class Volumes(Protocol):
 
     def path(self, volume: str) -> str:
         """Where the data of a volume is."""
+
+    def have_data(self, volumes: Sequence[str], container: str, with_unnamed: bool) -> bool:
+        """Whether any of these volumes has a file that is not an unchanged one of the container's image.
+
+        ``container`` is the id of the running one, if any.  With ``with_unnamed``, its unnamed volumes count too.
+        """
 
     def measure(self, volume: str) -> tuple[int, str]:
         """The bytes of a volume, and what tells its directory from all others."""

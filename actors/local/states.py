@@ -93,6 +93,7 @@ def _claim_of(placement: Placement, token_hash: str, now: float, last_report: St
         writes=placement.writes,
         has_unnamed_volumes=last_report is not None and last_report.has_unnamed_volumes,
         has_written_files=last_report is not None and last_report.has_written_files,
+        has_empty_volumes=last_report is not None and last_report.has_empty_volumes,
         side=placement.side,
         trial=Trial.RUNNING if placement.trial is not None else None,
     )

@@ -28,12 +28,17 @@ class Completion:
         if record.desired is not Desired.LAUNCHED:
             return False
         if state is None or not state.is_over:
-            return (state is None or not state.is_busy) and finished_run(self._fleet, unit, record) is not None
+            return self.has_ended_elsewhere(unit, record, state) and _is_oneshot(unit, record)
         if not state.is_well(record.run_id):
             return False
         if state.result == "exec-condition" or not state.last_exit:
             return True
         return _is_oneshot(unit, record) or unit in (self._timed if self._known_timed is None else self._known_timed)
+
+    def has_ended_elsewhere(self, unit: str, record: UnitRecord, state: StateRecord | None) -> bool:
+        """Whether only the cluster's record shows a clean exit, because the unit has moved since."""
+        is_unstarted = state is None or not (state.is_busy or state.is_over)
+        return is_unstarted and finished_run(self._fleet, unit, record) is not None
 
     @cached_property
     def _timed(self) -> set[str]:

@@ -271,7 +271,10 @@ class FleetView:
         (self.with_volumes.add if has_volumes else self.with_volumes.discard)(unit)
         placed = fleet.machines_of(unit)
         homes = fleet.homes_of(unit)
+        state.ties.placed_data.pop(unit, None)
         for machine in placed:
+            place = fleet.items(PLACES).get(key_of(PLACES, machine, unit))
+            state.ties.note_place(machine, unit, place.value if place is not None else None)
             if machine in state.machines:
                 state.place(unit, machine)
         for machine in set(homes).difference(placed):

@@ -12,16 +12,24 @@ from fleet.container.host_names import Naming
 from fleet.endpoints import fallback_routes
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
-from fleet.service_types import Sub
+from fleet.service_types import Exit, Sub
 from fleet.unitfile.spec import UnitSpec
 from fleet.withdrawal import WITHDRAWING, WITHDRAWN
 
 from ._trial import TrialWatch
+from ._volume_data import VolumeData
 from ._writes import Writes
 from .context import UnitContext
 from .health import Health
 from .messages import Placement
 from .reporter import Reporter
+
+
+def _has_completed(service: Service) -> bool:
+    """Return whether a service has done its work. One that was stopped may exit with 0 too, but is not ``wanted``."""
+    has_ended_by_itself = service.is_idle and service.wanted
+    has_succeeded = service.result == "success" and service.last_exit == Exit()
+    return has_ended_by_itself and has_succeeded and service.spec.may_complete
 
 
 class Status:
@@ -66,6 +74,7 @@ class Status:
         self._ready_at: float | None = 0.0
         self._trial = TrialWatch(context, on_change)
         self._writes = Writes(context, on_change)
+        self._volume_data = VolumeData(context, on_change)
         self._reporter = Reporter(
             turns=context.turns,
             machine=context.machine,
@@ -113,10 +122,14 @@ class Status:
         state = self._reporter.state(service, self.loaded, self.since, self.problem, self.withdrawal)
         if self.cause is not None:
             state = replace(state, cause=self.cause)
+        if service is not None and _has_completed(service):
+            state = replace(state, is_complete=True)
         if self.has_unnamed_volumes:
             state = replace(state, has_unnamed_volumes=True)
         if service is not None and self._writes.exist(service.spec):
             state = replace(state, has_written_files=True)
+        if service is not None and self._volume_data.is_absent(service.spec, self.has_unnamed_volumes):
+            state = replace(state, has_empty_volumes=True)
         if self.naming.name:
             state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
         if service is not None and service.is_up and state.endpoint is None:

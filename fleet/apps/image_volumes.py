@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from ..unitfile._volumes import movable_mounts
 from ..unitfile.container.section import mounted_at
 from ..unitfile.spec import UnitSpec
-from ..volumes import of_images
+from ..volumes import loss, of_images
 from .project import Note, scoped
 from .storage import mounts
 
@@ -86,7 +86,7 @@ def _fate(spec: UnitSpec, waits: bool) -> str:
         return "each machine has its own"
     if set(spec.volumes).difference(spec.movable_volumes):
         return "it stays with the service's other volumes"
-    return of_images.fate(waits)
+    return of_images.fate(waits, loss.is_cache(spec))
 
 
 def _normal(path: str) -> str:

@@ -15,6 +15,7 @@ from ..storage.volumes import ReplicatedVolume, new_volume
 from ..unitfile._volumes import mounted_volumes
 from ..unitfile.spec import UnitSpec
 from ..unitfile.volume_storage import VolumeStorage
+from ..volumes.loss import OnLoss, on_loss
 from ..volumes.usage import contains
 from .project import scoped
 from .storage import mounts
@@ -69,7 +70,7 @@ def why_local(volume: str, users: Users) -> str:
     for spec in users.get(volume, ()):
         if not spec.application or not volume.startswith(("/", scoped(spec.application, ""))):
             return "it is not the application's own"
-        if spec.name.template and volume in spec.movable_volumes and spec.on_volume_loss == "start-empty":
+        if spec.name.template and volume in spec.movable_volumes and on_loss(spec) is OnLoss.START_EMPTY:
             return "a replica can start without it"
         if spec.name.template and volume not in spec.with_volumes and spec.name.instance not in volume:
             return "each instance has its own of this name"

@@ -21,6 +21,7 @@ class Extension(Struct):
     schedule: str = ""
     on_partition: str = ""
     lost_after: str | int = ""
+    on_volume_loss: str = ""
     timeout: str | int = ""  # of a job's run
     max_unavailable: int | str = 0  # a text may be a percentage
     heal: bool | None = None  # None: the kind of the file decides

@@ -159,6 +159,8 @@ class Storage:
     def translate(self, unit: Unit) -> None:
         """Add the mounts of a service."""
         text = unit.text
+        # A declaration precedes all movable volumes; see ``fleet/volumes/loss.py``.
+        text.add(f"{EXTENSION}.on_volume_loss", "X-Argosy.OnVolumeLoss", unit.service.extension.on_volume_loss)
         is_database = folders.is_database(unit.service.image) and not unit.is_job
         if is_database and not self._context.source.is_upgraded and not self._may_keep_data(unit):
             text.warn(
@@ -403,8 +405,15 @@ class Storage:
         )
         text.add_verbatim(_ORIGIN, "Volume", f"{name}:{target}:nocopy" if mount.volume.nocopy else f"{name}:{target}")
         text.add_verbatim(_ORIGIN, "X-Argosy.MovableVolumes", name)
-        text.add(_ORIGIN, "X-Argosy.OnVolumeLoss", "wait" if waits else "start-empty")
-        text.note(_ORIGIN, f"the volume at {target} is kept as {name.replace('%i', 'N')}; {of_images.fate(waits)}")
+        declared = unit.service.extension.on_volume_loss
+        if waits or not declared:
+            text.add(_ORIGIN, "X-Argosy.OnVolumeLoss", "wait" if waits else "start-empty")
+        service = unit.service
+        settings = [*(service.entrypoint or ()), *(service.command or ()), *filter(None, service.environment.values())]
+        fate = of_images.fate(
+            waits or declared == "wait", bool(declared) or of_images.is_cache(service.image, settings)
+        )
+        text.note(_ORIGIN, f"the volume at {target} is kept as {name.replace('%i', 'N')}; {fate}")
 
     def _write_volume(self, key: str, name: str, volume: Volume) -> None:
         text = self._context.add_companion(f"{name}.volume", "Volume", ("volumes", key))

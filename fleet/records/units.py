@@ -164,6 +164,8 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     #: What this run's predecessor has served, until it is ready.
     served: Served | None = None
     is_superseded: bool = False  # as in the unit's record
+    #: The unit has written a file or an unnamed volume here. Unlike its state, this outlasts the machine's lease.
+    has_loose_data: bool = False
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -252,6 +254,10 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     shows_life: bool = False
     #: It may be waiting for a lock. Only a start at work states this.
     awaits_statement: bool | None = None
+    #: Its process has exited with 0 by itself, and not because it was stopped. See ``UnitSpec.may_complete``.
+    is_complete: bool = False
+    #: Its movable and unnamed volumes are known to hold no data. Only a unit whose failover depends on that says so.
+    has_empty_volumes: bool = False
 
     @property
     def gets_requests(self) -> bool:
@@ -316,7 +322,7 @@ class Sequel(StrEnum):
     TRIAL = "trial"
     #: It has failed on that, and goes back as soon as its home accepts it.
     RETURN = "return"
-    #: A drain has stopped it, and it waits for its home, which has data that cannot follow.
+    #: A drain or a more important unit has stopped it, and it waits for its home, which has data that cannot follow.
     DATA = "data"
 
 
@@ -369,7 +375,7 @@ def load_ends(value: bytes) -> dict[str, End]:
 
 
 class JobEnd(Record, frozen=True):
-    """The successful completion of a job."""
+    """The successful completion of a job, or of a service that nothing restarts."""
 
     run: tuple[str, int]
     at: float

@@ -40,6 +40,8 @@ class VolumeCopy(Record, frozen=True):
     is_home: bool = False  # of a replicated block volume; it is stored as a target, which 0.3.0 heeds
     #: The volume, this or an overlapping one, that a restore has begun to empty. ``target`` stays until it is restored.
     emptied: str = ""
+    #: The machine has reported that nothing is written to it. An operation on the volume ends that knowledge.
+    is_unwritten: bool = False
 
     def __post_init__(self) -> None:
         """Read the mark of a home."""
@@ -52,6 +54,8 @@ class VolumeCopy(Record, frozen=True):
         fields = msgspec.to_builtins(self)
         if not self.emptied:
             del fields["emptied"]
+        if not self.is_unwritten or self.target or self.is_home or self.former is not msgspec.UNSET:
+            del fields["is_unwritten"]
         if fields.pop("is_home") and not self.target:
             fields["target"] = STORAGE_NAME
         return msgspec.json.encode(fields, order="sorted")

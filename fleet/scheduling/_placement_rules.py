@@ -112,7 +112,9 @@ def _tie_refusal(spec: UnitSpec, machine: Candidate, state: Placements) -> str:
     ties = state.ties
     if spec.container is None or spec.is_global or spec.name.full in state.on.get(machine.id, ()):
         return ""
-    for user in (spec, *state.in_pod(spec)) if ties.loose_data or ties.open_moves else ():
+    for user in (spec, *state.in_pod(spec)) if ties.loose_data or ties.placed_data or ties.open_moves else ():
+        if reason := ties.explain_loss(user, state.machines):
+            return reason
         reason = ties.explain_data(user.name.full, state.machines)
         if reason and ties.data_home(user.name.full) != machine.id:
             return reason

@@ -7,7 +7,7 @@ may not be over.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from enum import Enum
 from ipaddress import ip_address
 from typing import Protocol
@@ -15,6 +15,7 @@ from typing import Protocol
 from ..records import Move, StateRecord
 from ..records.units import Sequel
 from ..unitfile.spec import UnitSpec
+from ..volumes import loss
 from .members import Members, keep
 
 #: Seconds between two checks whether a unit has written to its files, and within which its state reports that.
@@ -22,6 +23,8 @@ WRITES_CHECK_S = 3.0
 WRITES_REPORTED_S = WRITES_CHECK_S + 1.0
 #: The stored state of a unit with loose data contains this. Other states need not be decoded.
 _MARK = b'"has_'
+#: So does its placement, if the unit waits for that machine.
+_PLACE_MARK = b'"has_loose_data":true'
 
 
 class LooseData(Enum):
@@ -69,12 +72,18 @@ def bound_addresses(spec: UnitSpec) -> list[str]:
     return found
 
 
+def _awaiting(machine: str) -> str:
+    return f"it waits for {machine}, which has its unnamed volume or written file; 'unit unload' gives those up"
+
+
 class Ties:
     """A part of the scheduler's picture of the cluster."""
 
     def __init__(self) -> None:
         #: The machine and the kind of each unit's loose data, as its state reports.
         self.loose_data: dict[str, tuple[str, LooseData]] = {}
+        #: The machine that each unit waits for if it is lost, as the unit's placement records.
+        self.placed_data: dict[str, str] = {}
         #: The last move of each unit for which that has a sequel.
         self.open_moves: dict[str, Move] = {}
         #: The addresses of the machines that report them, including lost ones, and the machines of each address.
@@ -87,6 +96,13 @@ class Ties:
             self.loose_data[unit] = machine, kind
         elif unit in self.loose_data and self.loose_data[unit][0] == machine:
             del self.loose_data[unit]
+
+    def note_place(self, machine: str, unit: str, value: bytes | None) -> None:
+        """Apply the stored placement of a unit on a machine. None means that it was deleted."""
+        if value is not None and _PLACE_MARK in value:
+            self.placed_data[unit] = machine
+        elif self.placed_data.get(unit) == machine:
+            del self.placed_data[unit]
 
     def note_addresses(self, machine: str, addresses: tuple[str, ...] | None) -> None:
         """Apply the addresses of a machine. None means that it reports none, or was removed."""
@@ -117,14 +133,20 @@ class Ties:
         return former if former is not None and former[1] is LooseData.WRITTEN_FILE else None
 
     def explain_data(self, unit: str, alive: Mapping[str, Named]) -> str:
-        """Return why loose data keeps a unit, or an empty string. That of a running unit holds up no failover."""
+        """Return why loose data keeps a unit, or an empty string. See also :meth:`explain_loss`."""
         if (loose := self._loose_data_of(unit)) is not None and loose[0] in alive:
             machine, kind = loose
             return f"it keeps data in {kind.noun} on {alive[machine].name}; {kind.remedy}"
         if machine := self.home_after(Sequel.DATA, [unit]):
-            name = alive[machine].name if machine in alive else "a lost machine"
-            return f"it waits for {name}, which has its unnamed volume or written file; 'unit unload' gives those up"
+            return _awaiting(alive[machine].name if machine in alive else "a lost machine")
         return ""
+
+    def explain_loss(self, spec: UnitSpec, alive: Container[str]) -> str:
+        """Return why a unit waits for a lost machine that has its loose data, or an empty string."""
+        machine = self.placed_data.get(spec.name.full)
+        if machine is None or machine in alive or loss.is_cache(spec):
+            return ""
+        return _awaiting("a lost machine")
 
     def address_refusal(self, spec: UnitSpec, machine: str) -> str:
         """Return the reason if a machine lacks an address to which a unit binds a port, and another one has it."""

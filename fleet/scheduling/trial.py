@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from itertools import islice
 
 from ..unitfile.spec import UnitSpec
+from ..volumes.loss import may_give_up
 from . import placement
 from . import volume_homes as homes
 from .criteria import FAILOVER
@@ -96,8 +97,10 @@ class Trial(ExitStack):
                 self.callback(state.volumes.set, member, home, None)
         for volume in spec.movable_volumes:
             if state.volumes.kind(volume) == "local":
-                starts_empty = spec.on_volume_loss == "start-empty"
-                freed = [home for home in state.volumes.copies(volume) if starts_empty or home in state.machines]
+                copies = state.volumes.copies(volume).items()
+                freed = [
+                    home for home, copy in copies if home in state.machines or may_give_up(spec, copy.is_unwritten)
+                ]
                 self.enter_context(state.volumes.without({home: [volume] for home in freed}))
 
     def _place(self, spec: UnitSpec) -> None:

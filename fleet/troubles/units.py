@@ -16,6 +16,7 @@ from ..ingress.claims import family
 from ..reach.records import Reach
 from ..records import StateRecord
 from ..scheduling.obstacles import Obstacle, ObstacleKind
+from ..service_types import Exit
 from . import broken_paths
 from .trouble import Kind, Severity, Subject, Trouble, argosy, deploy_again, id_of
 
@@ -171,7 +172,9 @@ def _in_words(result: str, detail: str) -> str:
 def exited(copy: Copy, state: StateRecord) -> Trouble:
     """A service that is no job has ended with success."""
     remedy = f"Set Restart=always, or Type=oneshot if it is meant to exit ({deploy_again(copy.app)}). To run it again"
-    found = _trouble(copy, Kind.UNIT_FAILED, "has exited", state.last_exit or "", remedy, _restart([copy.unit]))
+    found = _trouble(
+        copy, Kind.UNIT_FAILED, "has exited", state.last_exit or str(Exit()), remedy, _restart([copy.unit])
+    )
     return replace(found, severity=Severity.WARNING, since=state.since)
 
 

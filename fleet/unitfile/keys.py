@@ -103,6 +103,11 @@ def _words(attribute: str, backslash: Backslash = Backslash.ESCAPE) -> Handler:
     return _list(attribute, lambda draft, value: draft.words(value, backslash))
 
 
+def _on_volume_loss(draft: Draft[UnitSpec], value: str) -> None:
+    _choice("on_volume_loss", ("wait", "start-empty"))(draft, value)
+    draft.spec.volume_before_loss_rule = next(reversed(draft.spec.movable_volumes), "")
+
+
 def _commands(attribute: str) -> Handler:
     return _list(attribute, command_lines.parse)
 
@@ -559,7 +564,7 @@ KEYS: dict[str, dict[str, Handler]] = {
         "FileVersion": _version("file_versions", files.parse_file_version),
         "Keys": _list("keys", _keys),
         "MovableVolumes": _words("movable_volumes"),
-        "OnVolumeLoss": _choice("on_volume_loss", ("wait", "start-empty")),
+        "OnVolumeLoss": _on_volume_loss,
         "SharedVolumes": _words("shared_volumes"),
         "DumpCommand": lambda draft, value: setattr(draft.spec, "dump_command", tuple(draft.words(value))),
         "DumpOf": _text("dump_of"),

@@ -267,6 +267,8 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     movable_volumes: list[str] = msgspec.field(default_factory=list)
     #: what the unit does when the machine with those volumes is lost: start-empty, or wait (also if empty)
     on_volume_loss: str = ""
+    #: the last movable volume above that line, which tells who has written it; see ``fleet/volumes/loss.py``
+    volume_before_loss_rule: str = ""
     #: what prints a dump for a backup, and the path at which the unit sees the volume that this replaces
     dump_command: tuple[str, ...] = ()
     dump_of: str = ""
@@ -335,6 +337,12 @@ class UnitSpec(msgspec.Struct, gc=False):  # the garbage collector would visit 1
     def is_service(self) -> bool:
         """Whether the unit's file asks for a process that stays up on one machine."""
         return self.type != "oneshot" and not self.is_global
+
+    @property
+    def may_complete(self) -> bool:
+        """Whether the unit is an application's service that is done when it exits with 0, as nothing restarts it."""
+        stays_down = self.restart not in ("always", "on-success") and not self.remain_after_exit
+        return bool(self.application) and self.is_service and stays_down
 
     def is_expected_to_end(self, has_timer: bool) -> bool:
         """Whether a run has an end to wait for: it is a oneshot, or a timer starts it and nothing restarts it."""

@@ -27,6 +27,8 @@ _DATABASE = re.compile(
 )
 #: Servers that write a file of their data unless they are told not to, but are often mere caches.
 _KEY_VALUE_STORE = re.compile(r"(.*/)?(redis(-stack(-server)?)?|valkey|keydb|dragonfly)([:@].*)?")
+#: What asks such a server to keep its data: an option, or a file of settings that may have one.
+_PERSISTENCE = re.compile(r"""appendonly\W+yes|\bsave\W+[1-9]|snapshot_cron|\.conf\b|flagfile""", re.IGNORECASE)
 _DATABASE_PATH = re.compile(
     r"(/var/lib/(postgresql|mysql|cassandra|clickhouse|influxdb2?)|/bitnami/(postgresql|mysql|mariadb|mongodb)"
     r"|/opt/couchdb/data|/var/opt/mssql|/data/db)(/.*)?"
@@ -62,12 +64,20 @@ def needs_volume(image: str, command: Sequence[str]) -> bool:
     return "--appendonly yes" in line or not re.search(r"""--save (""|'')|redis-cli|sentinel""", line)
 
 
-def fate(waits: bool) -> str:
+def is_cache(image: str, settings: Iterable[str]) -> bool:
+    """Whether a container is a known cache, and none of its arguments and variables asks it to keep its data."""
+    name = image.rpartition("/")[0] if names.is_borrowed(image) else image
+    return _KEY_VALUE_STORE.fullmatch(name) is not None and _PERSISTENCE.search(" ".join(settings)) is None
+
+
+def fate(waits: bool, is_only_cache: bool = False) -> str:
     """Describe for a plan what becomes of a movable volume.  The cluster decides later whether to replicate it."""
     condition = "a drain moves it along; if it is not replicated and its machine is lost"
     if waits:
         return f"{condition}, the service waits for the machine, or for a restore"
-    return f"{condition}, the service starts empty on another (a named volume would make it wait)"
+    if is_only_cache:
+        return f"{condition}, the service starts empty on another (a named volume would make it wait)"
+    return f"{condition}, the service waits for the machine, unless nothing has been written to the volume"
 
 
 def can_name(path: str) -> bool:
@@ -81,3 +91,8 @@ def name_of(service: str, replica: str, path: str) -> str:
     if path != "/" + plain.replace("-", "/"):  # another path may look the same
         plain += "-" + hashlib.sha256(path.encode()).hexdigest()[:6]
     return f"{service}_{replica}_{plain}"
+
+
+def is_named(volume: str, path: str) -> bool:
+    """Whether a volume that is mounted at this path has got its name from :func:`name_of`."""
+    return volume.count("_") >= 2 and volume.endswith(name_of("", "", path).removeprefix("_"))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from fleet.backups.volume_backups import BEFORE_RESTORE
@@ -54,6 +54,10 @@ class SimVolumes(Volumes):
     def path(self, volume: str) -> str:
         """It is in no directory."""
         return f"/volumes/{volume}"
+
+    def have_data(self, volumes: Sequence[str], container: str, with_unnamed: bool) -> bool:
+        """Unnamed volumes are not simulated, and always count as written."""
+        return with_unnamed or any(map(self._data.get, volumes))
 
     def measure(self, volume: str) -> tuple[int, str]:
         if volume not in self._data:

@@ -15,7 +15,7 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
@@ -40,6 +40,7 @@ from ..containers.engine import Engine, EngineUnavailable, Refused
 from ..restic import layout
 from ..storage.lineage import read_lineage
 from . import _emptying, _footprint, host_paths, restic, traffic
+from ._contents import VolumeContents
 from .attributes import set_attributes
 from .duplicates import copy_folder
 from .mounted import copy_live, copy_rest, mirror
@@ -159,6 +160,7 @@ class MachineVolumes:
         self._engine = engine
         self._policies = RestartPolicies(engine)
         self._locator = VolumeLocator(engine, state_root)
+        self._contents = VolumeContents(engine, self._locator)
         self._loop = loop
         self._streams: dict[str, _Stream] = {}
         self._fetches: dict[str, _Fetch] = {}  # by volume
@@ -188,6 +190,10 @@ class MachineVolumes:
     def path(self, volume: str) -> str:
         with _reported(volume):
             return self._locator.path(volume)
+
+    def have_data(self, volumes: Sequence[str], container: str, with_unnamed: bool) -> bool:
+        with _reported(", ".join(volumes)):
+            return self._contents.have_data(volumes, container, with_unnamed)
 
     # -- streams --------------------------------------------------------------------------------
 

@@ -71,6 +71,8 @@ def describe_arrival(view: View, unit: str) -> Arrival:
     spec = view.specs[unit]
     limit_s = spec.update.deadline
     machine = view.machine_of_relief(unit) or min(view.placed.get(unit, ()), default="")
+    if view.job_end(unit) is not None:
+        return Arrival(unit, machine, Condition.HEALTHY, "it has completed", limit_s)
     item = view.places.get((machine, unit)) if machine in view.alive else None
     if item is None:
         if machine in view.lost and not _has_refuge(view, spec):

@@ -18,6 +18,7 @@ from .host_names import record_host_names
 from .impaired import leave_engineless
 from .leaving import drain, drop_unwanted, leave_failed, leave_halted, leave_stalled, leave_unbound, rebalance
 from .losses import prune_release
+from .movable import record_contents
 from .placing import keep_data, place_globals, place_missing, update_places
 from .reactions import finish_jobs, forget_destroyed, react
 from .replicated import create_volumes, move_volumes
@@ -64,6 +65,7 @@ class Phases:
         mark_volumes(turn)
         create_volumes(turn)
         keep_data(turn)
+        record_contents(turn)
         record_host_names(turn)
 
         # Stop the old instances of services whose new ones work.

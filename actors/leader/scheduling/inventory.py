@@ -207,8 +207,9 @@ def placements(items: Items, specs: Mapping[str, UnitSpec | None], now: float) -
     found.failed_on = setbacks.failed_on(now)
     found.ties.open_moves = setbacks.open_moves
     places = items(PLACES)
-    for key in places:
+    for key, item in places.items():
         machine, unit = names_in(PLACES, key)
+        found.ties.note_place(machine, unit, item.value)
         if machine in found.machines:
             found.place(unit, machine)
     for key, item in items(STATES).items():

@@ -15,14 +15,23 @@ from fleet import claims, conflicts
 from fleet.cluster.grace import PAST_STALLS, PastStalls
 from fleet.conflicts import Conflict, Kind, Request
 from fleet.deploy.arrivals import Arrival
-from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of
+from fleet.records import (
+    ALIVE,
+    LAST_VOLUME_OPERATION,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    VolumeCopy,
+    VolumeOperation,
+    VolumePhase,
+    key_of,
+)
 from fleet.scheduling import movable_volumes as movable
 from fleet.scheduling import placement
 from fleet.scheduling.criteria import FAILOVER
 from fleet.scheduling.placement import Candidate
 from fleet.unitfile.container.section import named_volumes
 from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import old_copies
+from fleet.volumes import loss, old_copies
 
 from .decisions import Pass
 from .view import View
@@ -39,6 +48,33 @@ def free(turn: Pass, spec: UnitSpec) -> str:
         elif _leave_behind(turn, spec, machine, volumes):
             return f"its volume {volumes[0]} is left on a lost machine"
     return ""
+
+
+def record_contents(turn: Pass) -> None:
+    """Copy from the states of units into the records of their volumes whether those hold data.
+
+    The states end with their machine's lease, which is just when the answer is needed.
+    """
+    view = turn.view
+    specs = view.specs.shared
+    known = view.placements.volumes
+    for machine, unit, _ in view.places_of([one for one in turn.units if one in specs and specs[one].movable_volumes]):
+        state = view.states(unit).get(machine)
+        if state is None:
+            continue
+        # The report is about the volumes of the version that runs.
+        is_unwritten = state.has_empty_volumes and state.hash == view.units[unit].hash
+        for volume in view.specs[unit].movable_volumes:
+            copy = known.copies(volume).get(machine)
+            if copy is None or copy.target or copy.is_home or copy.is_unwritten == is_unwritten:
+                continue
+            if not is_unwritten or not _has_other_user(view, unit, copy):
+                view.assume_copy(volume, machine, replace(copy, is_unwritten=is_unwritten))
+
+
+def _has_other_user(view: View, unit: str, copy: VolumeCopy) -> bool:
+    """Return whether another unit uses a volume too, whose reports may contradict those of this one."""
+    return any(user != unit and user in view.placed for user in copy.units)
 
 
 def move_along(
@@ -150,9 +186,10 @@ def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) 
 def _is_dispensable(view: View, volume: str, machine: str) -> bool:
     """Whether no operation may still deliver a volume, and all containers that mount it agree to start empty."""
     known = view.placements.volumes
-    users = (view.specs.get(unit) for unit in known.copies(volume)[machine].units)
+    copy = known.copies(volume)[machine]
+    users = (view.specs.get(unit) for unit in copy.units)
     verdicts = {
-        volume in user.movable_volumes and user.on_volume_loss == "start-empty"
+        volume in user.movable_volumes and loss.may_give_up(user, copy.is_unwritten)
         for user in users
         if user is not None and user.container is not None and volume in named_volumes(user.container)
     }

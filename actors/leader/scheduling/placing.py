@@ -99,6 +99,11 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
                 for machine in places:
                     turn.delete_place(unit, machine)
             continue
+        home = view.placements.ties.placed_data.get(unit, "")
+        if home in places and not view.is_known(home):
+            turn.delete_place(unit, home)
+            turn.unplaced[unit] = "the machine with its written data was removed"
+            continue
         why = _must_wait(turn, unit, spec, places) or turn.awaited_volume(unit) or replicated.awaited_user(view, spec)
         if why:
             turn.unplaced[unit] = why
@@ -174,7 +179,7 @@ def is_stranded(view: View, unit: str) -> bool:
     state = view.placements
     if spec is None:
         return False
-    if state.ties.data_home(unit) and unit not in state.where:
+    if (state.ties.data_home(unit) or unit in state.ties.placed_data) and unit not in state.where:
         return True
     if any(not one.phase.is_over for volume in spec.volumes for one in state.volumes.operations(volume)):
         return True

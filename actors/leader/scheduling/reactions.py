@@ -8,7 +8,8 @@ import msgspec
 
 from brain import commands
 from brain.commands import Compare, Operation
-from fleet.records import DONE, REACTED, UNITS, Desired, End, JobEnd, key_of, load_ends
+from fleet.records import DONE, REACTED, UNITS, Desired, End, JobEnd, StateRecord, key_of, load_ends
+from fleet.records.units import Sequel, Trial
 from fleet.scheduling import dependencies
 from fleet.scheduling.dependencies import Phase
 from fleet.unitfile import syntax
@@ -17,7 +18,7 @@ from fleet.unitfile.spec import UnitSpec
 from ...stored_units import start
 from .decisions import Pass
 from .relations import phase_of
-from .view import BESIDE_UNITS
+from .view import BESIDE_UNITS, View
 
 logger = logging.getLogger("argosy.scheduler")
 
@@ -77,9 +78,10 @@ def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
 
 
 def finish_jobs(turn: Pass) -> None:
-    """Store the completion of a oneshot, so that it does not run again; RemoveAfter= destroys it."""
+    """Store the completion of a oneshot or a service, so that it does not run again; RemoveAfter= destroys a job."""
     view = turn.view
-    once = set(filter(view.runs_once, filter(view.dependencies.is_involved, turn.units)))
+    candidates = (unit for unit in turn.units if unit in view.watched or view.dependencies.is_involved(unit))
+    once = set(filter(view.runs_once, candidates))
     for unit in sorted(view.watched.intersection(turn.units) | once):
         spec = view.specs.get(unit)
         wanted = view.units[unit]
@@ -88,11 +90,7 @@ def finish_jobs(turn: Pass) -> None:
         end = view.job_end(unit)
         if end is None:
             states = sorted(view.states(unit).items())
-            ended = [
-                (m, state)
-                for m, state in states
-                if (state.is_over or state.sub == "exited") and state.is_well(wanted.run_id)
-            ]
+            ended = [(machine, state) for machine, state in states if _shows_completion(view, spec, state)]
             if ended:
                 machine, state = ended[0]
                 key = key_of(DONE, unit)
@@ -105,6 +103,21 @@ def finish_jobs(turn: Pass) -> None:
             turn.steps.add([view.stored.guard(unit)], [commands.delete(key_of(UNITS, unit))])
         elif spec.remove_after != syntax.INFINITY:
             turn.waiting.add(unit)
+
+
+def _shows_completion(view: View, spec: UnitSpec, state: StateRecord) -> bool:
+    """Return whether a state shows that the wanted run of a unit has done its work."""
+    unit = spec.name.full
+    run_id = view.units[unit].run_id
+    if not spec.may_complete:
+        return (state.is_over or state.sub == "exited") and state.is_well(run_id)
+    if not state.is_complete or state.run_id != run_id:
+        return False
+    # A server that exits instead of taking over from its predecessor has failed, whatever its exit status.
+    move = view.placements.ties.open_moves.get(unit)
+    has_served = move is not None and move.served is not None and bool(move.served.routes or move.served.ports)
+    is_returning = move is not None and move.sequel is Sequel.RETURN
+    return state.trial is not Trial.RUNNING and not has_served and not is_returning
 
 
 def forget_destroyed(turn: Pass) -> None:

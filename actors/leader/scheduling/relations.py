@@ -16,7 +16,7 @@ from fleet.records.units import Relief
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import Hold, Phase
 from fleet.scheduling.start_order import Instance
-from fleet.volumes import partitions
+from fleet.volumes import loss, partitions
 from fleet.volumes.writes import beyond, written, written_by
 
 from ...stored_units import dumped
@@ -117,8 +117,19 @@ def place_value(
         relief=relief,
         served=served_before(view, unit, machine, stored),
         is_superseded=wanted.is_superseded and is_releasing(view, spec),
+        has_loose_data=_has_loose_data(view, unit, machine, stored),
     )
     return dumped(record)
+
+
+def _has_loose_data(view: View, unit: str, machine: str, stored: PlaceRecord | None) -> bool:
+    """Return whether a unit would have to wait for this machine. Until that reports, the stored answer holds."""
+    if stored is None or unit not in view.specs:
+        return False
+    if not stored.has_loose_data and unit not in view.placements.ties.loose_data:
+        return False
+    state = view.states(unit).get(machine)
+    return stored.has_loose_data if state is None else loss.waits_for_loose_data(view.specs[unit], state)
 
 
 def _dependency_hold(view: View, unit: str, machine: str, is_released: bool) -> Hold | None:
@@ -257,7 +268,9 @@ def has_lost_its_work(view: View, unit: str) -> bool:
         return False
     spec = view.specs[unit]
     volumes = view.placements.volumes
-    return not is_backup(spec) and not all(volumes.home(volume, unit) for volume in volumes.fixed(spec))
+    if spec.type != "oneshot" or is_backup(spec):
+        return False
+    return not all(volumes.home(volume, unit) for volume in volumes.fixed(spec))
 
 
 def _has_stopping_client(view: View, unit: str) -> bool:

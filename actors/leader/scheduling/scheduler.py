@@ -353,8 +353,8 @@ class CoreScheduler(ViewKeeper):
         """Handle a change of a unit's state: confirm its placement, and record the recovery time after a failover.
 
         Most state changes need no decision. The unit is queued for a pass only if its state was deleted, a machine is
-        being drained or shut down, it keeps running out of memory, or the state matters to a job, to ``Reschedule=``
-        or to a dependency.
+        being drained or shut down, it keeps running out of memory, or the state matters to a job, to ``Reschedule=``,
+        to a dependency or to the records of written data.
         """
         self._unconfirmed.remove(unit)
         view = self._view
@@ -363,6 +363,7 @@ class CoreScheduler(ViewKeeper):
             or view.dependencies.is_involved(unit)
             or is_on_trial(view, unit)
             or is_awaited(view, unit)
+            or view.may_report_data(unit)
         )
         has_new_name = view is not None and unrecorded_name(view, unit, item)
         if keeps_being_killed(item):

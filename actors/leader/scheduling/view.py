@@ -241,7 +241,9 @@ class View(ViewIndex):
         )
 
     def is_worth_keeping(self, unit: str) -> bool:
-        """Whether a unit is well, or gets requests although it is not."""
+        """Whether a unit is well, or gets requests although it is not.  One that has completed serves nobody."""
+        if self.job_end(unit) is not None:
+            return False
         states = (state for machine, state in self.states(unit).items() if machine in self.alive)
         return self.is_well(unit) or any(in_front(state).gets_requests for state in states)
 
@@ -267,13 +269,25 @@ class View(ViewIndex):
         return self._should_run(unit) and not self.is_well(unit)
 
     def runs_once(self, unit: str) -> bool:
-        """Whether no machine repeats this oneshot: it is a backup, or others start after its lasting work."""
+        """Whether no machine repeats a run of this unit that has completed.
+
+        That holds for a backup, for a oneshot with lasting work that others start after, and for a service that neither
+        a restart policy nor a timer starts again.
+        """
         spec = self.specs.shared.get(unit)
+        if spec is not None and spec.may_complete:
+            return not self.timers_of[unit]
         if spec is not None and spec.is_job and is_backup(spec):
             return True
         if spec is None or spec.type != "oneshot" or spec.is_global or not self.dependencies.services_of(unit):
             return False
         return not writes_to_memory(self.specs[unit])
+
+    def may_report_data(self, unit: str) -> bool:
+        """Whether a unit's state says if it has written data, which has to be recorded while its machine is alive."""
+        spec = self.specs.shared.get(unit)
+        ties = self.placements.ties
+        return unit in ties.loose_data or unit in ties.placed_data or (spec is not None and bool(spec.movable_volumes))
 
     def job_end(self, unit: str) -> JobEnd | None:
         """The completion of a job in the wanted run, if there is one."""

@@ -291,6 +291,8 @@ class ViewIndex:
         self.handovers.update(key)
         if key.startswith(PLACES):
             pair = names_in(PLACES, key)
+            place = self._items(PLACES).get(key)
+            self.placements.ties.note_place(pair[0], pair[1], place.value if place is not None else None)
             self._stale[pair] = None
             self.outdated.discard(pair[1])
             return {pair[1]}
@@ -372,7 +374,8 @@ class ViewIndex:
         _mark(self.followers, unit, spec is not None and bool(spec.machine_of))
         _mark(self.one_offs, unit, spec is not None and bool(spec.one_off))
         _mark(self.globals, unit, spec is not None and spec.is_global)
-        _mark(self.watched, unit, spec is not None and bool(spec.reschedule or spec.is_job or bound_addresses(spec)))
+        may_end = spec is not None and (spec.is_job or spec.may_complete)
+        _mark(self.watched, unit, may_end or (spec is not None and bool(spec.reschedule or bound_addresses(spec))))
 
     def _note_volumes(self, unit: str, spec: UnitSpec | None, is_user: bool) -> None:
         if spec is not None and (spec.volumes or spec.volume_storage):

@@ -19,7 +19,7 @@ from fleet.apps.records import APPS, AppRecord, Contents
 from fleet.cluster._quorum import Votes
 from fleet.cluster.voters import FIRST_VOTERS
 from fleet.ingress.records import SERVING
-from fleet.records import MACHINES, UNITS, Desired, key_of, name_in
+from fleet.records import MACHINES, UNITS, VOLUMES, Desired, VolumeCopy, key_of, name_in
 from fleet.scheduling import start_order
 from fleet.scheduling._ties import LooseData
 from fleet.scheduling.placement import Placements
@@ -36,6 +36,7 @@ from fleet.troubles.trouble import argosy
 from fleet.unitfile import parser
 from fleet.unitfile.limits import shortened
 from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import loss
 from fleet.volumes.host_paths import mounted_by
 
 from ...leader.volumes.storage_ledger import mounters
@@ -73,6 +74,7 @@ class _Ties:
         self.specs: list[UnitSpec] = []
         self.local: set[str] = set()  # volumes
         self.chosen: set[str] = set()  # those of them that their files want to be local
+        self.written: dict[str, str] = {}  # those that a unit waits for only because they hold data, with that unit
         self.pinned: set[str] = set()  # units
         self.unjudged: set[str] = set()
         self.needs_storage = False
@@ -93,21 +95,38 @@ class _Ties:
             volume for volume in spec.volumes if volume in self._replicated or is_replicated(self._fleet, volume)
         }
         self.needs_storage |= bool(replicated)
-        self.local |= set(spec.volumes) - replicated
+        given_up = spec.movable_volumes if loss.is_declared_cache(spec) else ()
+        self.local |= set(spec.volumes).difference(replicated, given_up)
         self.chosen.update(choice.volume for choice in spec.volume_storage if choice.kind == "local")
         if spec.is_global:
             self.chosen.update(spec.volumes)
-        elif spec.on_volume_loss == "start-empty":
-            self.chosen.update(spec.movable_volumes)
-        for machine, state in self._fleet.states_of(unit).items() if spec.container and spec.is_service else ():
-            if kind := LooseData.of(state):
-                reason = f"{unit} keeps data in {kind.noun} on {self._fleet.machine_name(machine)}"
-                remedy = f"To let it move, {kind.remedy}"
-                self.loose_data.append(Obstacle(ObstacleKind.LOOSE_DATA, unit, reason, remedy))
+        else:
+            self._add_movable_volumes(unit, spec)
+        if spec.container and spec.is_service and not loss.is_declared_cache(spec):
+            self._add_loose_data(unit, spec)
         if spec.machine_id:
             self.pinned.add(unit)
         elif spec.machine_metadata or spec.machine_rules:
             self.unjudged.add(unit)
+
+    def _add_movable_volumes(self, unit: str, spec: UnitSpec) -> None:
+        rule = loss.on_loss(spec)
+        for volume in self.local.intersection(spec.movable_volumes) if rule is not loss.OnLoss.WAIT else ():
+            found = (self._fleet.find(VolumeCopy, VOLUMES, f"{home}/{volume}") for home in self._fleet.homes_of(unit))
+            if all(loss.may_give_up(spec, copy.is_unwritten) for copy in found if copy is not None):
+                self.chosen.add(volume)
+            else:
+                self.written[volume] = unit
+
+    def _add_loose_data(self, unit: str, spec: UnitSpec) -> None:
+        for machine, state in self._fleet.states_of(unit).items():
+            if kind := LooseData.of(state):
+                reason = f"{unit} keeps data in {kind.noun} on {self._fleet.machine_name(machine)}"
+                remedy = f"To let it move, {kind.remedy}"
+                if loss.waits_for_loose_data(spec, state):
+                    reason += ", and would wait for that machine"
+                    remedy = f"{loss.DECLARE_CACHE}. Otherwise, {kind.remedy}"
+                self.loose_data.append(Obstacle(ObstacleKind.LOOSE_DATA, unit, reason, remedy))
 
 
 async def _ties(call: Call, units: Iterable[str]) -> _Ties:
@@ -255,6 +274,8 @@ def _verdict(ties: _Ties, found: list[Obstacle], capacity: Capacity) -> Survival
     }
     certain = [obstacle for obstacle in found if obstacle.is_certain]
     reasons = list(dict.fromkeys(summaries.get(obstacle.kind, obstacle.reason) for obstacle in certain or found))
+    if ties.written:
+        reasons.append(f"would wait for written data: {some(set(ties.written.values()))}")
     obstacles = tuple(dict.fromkeys((*certain, *found)))[:_OBSTACLES_MAX]
     answer: Literal["yes", "no", "unknown"] = "no" if certain else "unknown" if found else "yes"
     return Survival(
@@ -324,9 +345,7 @@ def _of_cluster(fleet: FleetMirror, ties: _Ties, prospect: Prospect) -> Iterator
             ObstacleKind.DRAINED, "", reason, "Let one take units again", argosy("machine", "undrain", drained[0])
         )
     for volume in sorted(ties.local):
-        yield _local_volume(
-            volume, ties.shown(volume), volume in ties.chosen, has_storage=CLUSTER in fleet.items(CLUSTER)
-        )
+        yield _local_volume(volume, ties, has_storage=CLUSTER in fleet.items(CLUSTER))
     yield from ties.loose_data
     for unit in sorted(ties.pinned):
         remedy = "Remove its node.hostname constraint or MachineID=, and deploy again"
@@ -373,12 +392,17 @@ async def _of_machines(call: Call, ties: _Ties, state: Placements) -> list[Obsta
     return [*equipment.of_engines(ties.specs, state.machines.values()), *devices, *platforms]
 
 
-def _local_volume(volume: str, shown: str, is_chosen: bool, has_storage: bool) -> Obstacle:
+def _local_volume(volume: str, ties: _Ties, has_storage: bool) -> Obstacle:
     fix = argosy("volume", "replicate", volume)
     if not has_storage:
         fix = f"{argosy('storage', 'enable')} && {fix}"
+    is_chosen = volume in ties.chosen
+    reason = f"{ties.shown(volume)} is not replicated"
     remedy = "If its data matters, replicate it" if is_chosen else "Replicate it"
-    return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, f"{shown} is not replicated", remedy, fix, is_chosen=is_chosen)
+    if volume in ties.written:
+        reason += f", and {ties.written[volume]} would wait for the data that it has written there"
+        remedy = f"{loss.DECLARE_CACHE}. Otherwise, replicate the volume"
+    return Obstacle(ObstacleKind.LOCAL_VOLUME, volume, reason, remedy, fix, is_chosen=is_chosen)
 
 
 async def _of_services(call: Call, ties: _Ties, machines: Placements, prospect: Prospect) -> list[Obstacle]:

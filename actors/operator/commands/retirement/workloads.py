@@ -21,6 +21,7 @@ from ....leader.scheduling.running_work import InterruptedWork
 from ....pace import Pace
 from ....replica.window import scan
 from ..._state.drains import describe_arrivals, find_arrivals
+from ..._state.units import finished_run
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
@@ -81,7 +82,7 @@ def _should_run(fleet: FleetMirror, unit: str) -> bool:
     if record is None or record.desired is not Desired.LAUNCHED:
         return False
     spec = fleet.stored_units().spec(unit)
-    return spec is not None and spec.is_service
+    return spec is not None and spec.is_service and finished_run(fleet, unit, record) is None
 
 
 def _is_healthy(fleet: FleetMirror, unit: str) -> bool:

@@ -15,6 +15,7 @@ from fleet.scheduling.placement import Placements
 from fleet.unitfile import names, parser, timer
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
+from fleet.volumes.loss import may_give_up
 from fleet.volumes.usage import UNIT_VOLUMES_MAX
 from kernel._defects import suppress_and_report
 
@@ -210,6 +211,8 @@ def _why_nowhere(
         return new_volumes.plan(asked, fleet.items).reason
     if why := snapshot.ties.explain_data(unit, snapshot.machines):
         return why
+    if spec is not None and (why := snapshot.ties.explain_loss(spec, snapshot.machines)):
+        return why
     if spec is not None and (why := homes.obstacle(spec, snapshot)):
         return why
     if spec is not None and (why := _lost_volume(spec, snapshot) or _split_volumes(spec, snapshot)):
@@ -247,9 +250,10 @@ def _lost_volume(spec: UnitSpec, snapshot: Placements) -> str:
             )
         home = snapshot.volumes.home(volume, spec.name.full)
         if home and home not in snapshot.machines and volume not in snapshot.volumes.replicated:
-            name = snapshot.volumes.copies(volume)[home].machine
+            copy = snapshot.volumes.copies(volume)[home]
+            name = copy.machine
             otherwise = ""
-            if spec.on_volume_loss == "start-empty" and set(spec.volumes) <= set(spec.movable_volumes):
+            if may_give_up(spec, copy.is_unwritten) and set(spec.volumes) <= set(spec.movable_volumes):
                 otherwise = (
                     f", or empty on another machine {patience(spec, False):.0f} s after the loss "
                     f"({patience(spec, True):.0f} s after a shutdown or an outage of most machines)"
@@ -301,8 +305,12 @@ def _why_there(fleet: FleetMirror, unit: str, alive: list[str], snapshot: Placem
     hold = start_hold(fleet, unit)
     held = f", held: {hold.hold}" if hold is not None else ""
     state = next(iter(fleet.states_of(unit).values()), None)
-    if (record := fleet.unit(unit)) and (end := finished_run(fleet, unit, record)) and not end.machine:
+    record = fleet.unit(unit)
+    end = finished_run(fleet, unit, record) if record is not None else None
+    if end is not None and not end.machine:
         return f"placed on {on}; {SKIPPED}"
+    if end is not None and (state is None or not state.last_exit):
+        return f"placed on {on}; it has done its work on {fleet.machine_name(end.machine)} at {_utc(end.at)}"
     if state is None:
         return f"placed on {on}{held or ', which has not started it yet'}"
     details = [f"{state.active} ({state.sub}){held}"]

@@ -50,6 +50,7 @@ from ....leader.scheduling import inventory
 from ....leader.volumes import storage_ledger
 from ..._changes.admission import admit
 from ..._state._starts_at_work import start_warnings, units_of_application
+from ..._state.units import finished_run
 from ..._state.volumes import all_copies, find_copy, is_emptied, refuse_emptied, running_on
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -488,6 +489,8 @@ def _not_running(fleet: FleetMirror, units: list[str], is_move: bool) -> tuple[l
         record = fleet.unit(unit)
         spec = fleet.stored_units().spec(unit)
         if record is None or spec is None or spec.is_job or record.desired is not Desired.LAUNCHED:
+            continue
+        if finished_run(fleet, unit, record) is not None:
             continue
         states = fleet.states_of(unit).values()
         if is_move and _is_on_trial(fleet, unit):

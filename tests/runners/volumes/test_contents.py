@@ -1,0 +1,64 @@
+"""What counts as data in a volume."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from runners.volumes import _contents
+from runners.volumes._contents import has_data
+
+
+@pytest.fixture
+def image(tmp_path: Path) -> Path:
+    folder = tmp_path / "image"
+    (folder / "themes").mkdir(parents=True)
+    (folder / "themes" / "plain.css").write_text("old")
+    os.utime(folder / "themes" / "plain.css", (1_000, 1_000))
+    return folder
+
+
+@pytest.fixture
+def volume(image: Path, tmp_path: Path) -> Path:
+    return Path(shutil.copytree(image, tmp_path / "volume"))
+
+
+def test_folders_and_pipes_are_no_data(tmp_path: Path) -> None:
+    (tmp_path / "uploads" / "new").mkdir(parents=True)
+    os.mkfifo(tmp_path / "pipe")
+    assert not has_data(tmp_path, None)
+
+
+def test_the_files_of_the_image_are_data_only_if_they_cannot_be_compared(volume: Path, image: Path) -> None:
+    assert not has_data(volume, image)
+    assert has_data(volume, None)
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        lambda volume: (volume / "themes" / "plain.css").write_text("new"),
+        lambda volume: (volume / "themes" / "marker").touch(),
+        lambda volume: (volume / "link").symlink_to("/"),
+    ],
+    ids=["changed", "added", "link"],
+)
+def test_any_written_file_is_data(volume: Path, image: Path, write: Callable[[Path], object]) -> None:
+    write(volume)
+    assert has_data(volume, image)
+
+
+def test_a_volume_that_is_too_large_to_check_has_data(
+    volume: Path, image: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_contents, "ENTRIES_MAX", 1)
+    assert has_data(volume, image)
+
+
+def test_a_folder_that_the_host_cannot_see_is_not_taken_for_empty(tmp_path: Path) -> None:
+    with pytest.raises(FileNotFoundError):
+        has_data(tmp_path / "elsewhere", None)
