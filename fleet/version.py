@@ -60,6 +60,7 @@ class Since:
 # The table of features: one constant for each, such as ``NAME = Feature("0.12.0", Scope.ALL, "what it does")``.
 # Empty it at each release, because the hosts that lack them can no longer be in the cluster.
 HOLDS_BACKUPS = Feature("0.12.0", Scope.ALL, "a restore with --in-place")
+KEEPS_SERVICES = Feature("0.12.0", Scope.VOTERS, "keeping a service whose --profile is not named")
 KEEPS_RELEASE = Feature("0.12.0", Scope.VOTERS, "'app restore --keep-release'")
 
 #: The table above; ``docs/reference/features.md`` is generated from it.

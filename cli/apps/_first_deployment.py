@@ -29,7 +29,8 @@ _NAMED_MAX = 10
 def check(session: ClientSession, project: Project, units: Units, is_named: bool, is_plan: bool) -> list[Note]:
     """Warn if a new application comes from the project of another one, and return the note for its plan.
 
-    A deployment without ``--name`` exits unless the person at the terminal agrees. A script goes on.
+    A deployment without ``--name`` exits unless the person at the terminal agrees. A script is refused if it would
+    start a second copy of the project, or leave the data of a removed one behind.
     """
     name = project.name
     found = look_up(session, name)
@@ -46,7 +47,11 @@ def check(session: ClientSession, project: Project, units: Units, is_named: bool
     warn(show.cell(f"warning: {fact}"))
     for line in _advice(project, units, others, is_named):
         warn(show.cell(f"  {line}"))
-    if is_named or is_plan or not can_ask():
+    if is_named or is_plan:
+        return [Note("", fact, is_warning=True)]
+    if not can_ask():
+        if any(map(_is_at_stake, _without_strangers(project, units, others))):
+            die("nothing was deployed; a script must choose with --name", FAILED)
         return [Note("", fact, is_warning=True)]
     if not agrees(f"Deploy {name} as a separate application?"):
         die("nothing was deployed", FAILED)
@@ -67,6 +72,17 @@ def _about_other_stated_name(session: ClientSession, project: Project) -> list[N
     )
     warn(show.cell(f"warning: {fact}"))
     return [Note("", fact, is_warning=True)]
+
+
+def _is_at_stake(other: Relative) -> bool:
+    """Return whether an application still runs, or has left data."""
+    return not other.is_removed or bool(other.volumes)
+
+
+def _without_strangers(project: Project, units: Units, others: list[Relative]) -> list[Relative]:
+    """Leave out the applications that have none of the project's services, since a folder may hold several projects."""
+    services = {service_of(project.name, file.name) for file in units.files}
+    return [other for other in others if not other.services or not services.isdisjoint(other.services)]
 
 
 def _with_forgotten_volumes(others: list[Relative], units: Units) -> Iterator[Relative]:
@@ -95,12 +111,11 @@ def _advice(project: Project, units: Units, others: list[Relative], is_named: bo
     With ``--name``, a second copy is probably intended, so no advice leads to the volumes of a present application.
     Nor does it if there are several, because only the user knows which one is renamed.
     """
-    services = {service_of(project.name, file.name) for file in units.files}
-    strangers = [other for other in others if other.services and services.isdisjoint(other.services)]
-    for other in strangers[:_NAMED_MAX]:  # A folder may hold several projects.
+    copies = _without_strangers(project, units, others)
+    for other in [other for other in others if other not in copies][:_NAMED_MAX]:
         loss = f"'--name {other.name}' would remove its own: {_listed(other.services)}"
         yield f"{other.name} has none of these services, so {loss}"
-    others = [other for other in others if other not in strangers]
+    others = copies
     if options := " or ".join(f"'--name {other.name}'" for other in others[:_NAMED_MAX]):
         is_present = not all(other.is_removed for other in others)
         effect = "; this folder's files and variables then replace what runs under that name" if is_present else ""

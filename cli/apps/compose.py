@@ -249,7 +249,7 @@ def read_translator(
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
     own_env_files = [*env_files] or [path for path in [directory / ".env"] if presence.is_file(path)]
     unset_variables = _unset_variables(document, variables)
-    inactive_profiles = sorted({*reading.profiles} - _active_profiles(config))
+    inactive_services = _inactive_services(program, options, document) if {*reading.profiles} - {*profiles} else {}
     source = Source(
         file=str(file),
         directory=_path_text(directory),
@@ -258,7 +258,7 @@ def read_translator(
         extensions={key: service.extension for key, service in services.items() if service.extension is not None},
         relative_mounts=_relative_binds(mounts),
         variables=variables,
-        inactive_profiles=inactive_profiles,
+        inactive_profiles=_inactive_profiles(reading, inactive_services or {}),
         warnings=[*reading.warnings, *_unread_overrides(named_files), *proxy_warnings(config)],
         is_upgraded=True,
         volume_extensions={key: one.extension for key, one in document.volumes.items() if one.extension is not None},
@@ -269,7 +269,8 @@ def read_translator(
         author=(os.getuid(), os.getgid()),
         written=msgspec.json.decode(to_json(reading.written)) if b"x-argosy" in reading.written.lower() else None,
         included_values=_values_from_includes(compose, named_files or [file], own_env_files, unset_variables),
-        inactive_services=_inactive_services(program, options, document) if inactive_profiles else {},
+        inactive_services=inactive_services,
+        ended_profiles=changes.ended_profiles,
         uninterpolated_keys=_uninterpolated_keys(program, options, document, named_files),
     )
     own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if presence.is_file(read_file)])
@@ -409,10 +410,11 @@ def _path_text(path: Path) -> str:
     return os.fsencode(path).decode(errors="replace")
 
 
-def _active_profiles(config: bytes) -> set[str]:
-    """Return the profiles of the services that are enabled in Compose's JSON output."""
-    services = msgspec.json.decode(config).get("services") or {}
-    return {profile for service in services.values() for profile in service.get("profiles", ())}
+def _inactive_profiles(reading: _Reading, inactive_services: dict[str, list[str]]) -> list[str]:
+    """Return the profiles that no enabled service has, and those of the services that are not enabled."""
+    services = msgspec.json.decode(reading.config).get("services") or {}
+    active = {profile for service in services.values() for profile in service.get("profiles", ())}
+    return sorted(set(reading.profiles).difference(active).union(*inactive_services.values()))
 
 
 def _read_missing_from_json(program: _Program, config: bytes, written: bytes) -> tuple[_Document, dict[str, str]]:
@@ -459,13 +461,13 @@ def _values_from_includes(
     return included_values(files, wanted, interpolate) if wanted else {}
 
 
-def _inactive_services(program: _Program, options: list[str], active: _Document) -> dict[str, list[str]]:
-    """Return the profiles of each service that is not enabled, or nothing if Compose cannot read those services."""
+def _inactive_services(program: _Program, options: list[str], active: _Document) -> dict[str, list[str]] | None:
+    """Return the profiles of each service that is not enabled, or None if Compose cannot read those services."""
     try:
         output, _ = program.config([*options, "--profile=*"], ["--format", "json"])
         everything = program.decode(output)
     except ProjectError:
-        return {}
+        return None
     inactive = {name: service for name, service in everything.services.items() if name not in active.services}
     return {name: service.profiles for name, service in inactive.items() if service.profiles}
 

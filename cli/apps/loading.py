@@ -260,6 +260,7 @@ def prepare_release(
             dropped_choices=project.dropped_choices,
             provenance=Provenance(commit, digests_of(lasting), project.invocation),
             accepted=tuple(consent.accepted),
+            kept=project.kept,
         )
 
     # Without secrets, data to copy or somebody to ask, nothing has to wait for a trial plan.

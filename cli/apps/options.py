@@ -34,6 +34,7 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
     unhealed: tuple[str, ...] = ()
     closed_ports: tuple[str, ...] = ()
     opened_ports: tuple[str, ...] = ()
+    ended_profiles: tuple[str, ...] = ()
 
     def changes(self) -> Changes:
         """Return the changes to the stored choices, or exit with an error if two options contradict each other."""
@@ -57,7 +58,7 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
         keys = [*(choice.key for choice in set(added)), *set(removed)]
         for kind, subject in {key for key in keys if keys.count(key) > 1}:
             die(f"two options concern the {kind} {subject}; give only one", USAGE)
-        return Changes(tuple(added), tuple(removed))
+        return Changes(tuple(added), tuple(removed), self.ended_profiles)
 
 
 def _closed_port(flag: str, option: str) -> Choice:

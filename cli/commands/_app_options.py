@@ -46,6 +46,8 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the argument PATH, and the options that select and adjust a project, to a command that reads one."""
     text = "The application's name; default: the project's name."
     command = click.option("--name", default="", help=text, shell_complete=complete.applications)(command)
+    text = "Remove the services of this profile; a profile that is not named leaves them as they are."
+    command = click.option("--no-profile", "ended_profiles", multiple=True, metavar="NAME", help=text)(command)
     command = click.option("--profile", "profiles", multiple=True, help="A Compose profile to enable.")(command)
     text = "Create routes from Traefik labels, or remove the routes that were created from them."
     command = click.option("--adopt-routes/--no-adopt-routes", default=None, help=text)(command)

@@ -26,7 +26,7 @@ COMMAND_SECTIONS = {
     },
 }
 _PROJECT_SECTIONS = {
-    "The project": "--file --env-file --profile --name --cluster --clone --preview --pull --push",
+    "The project": "--file --env-file --profile --no-profile --name --cluster --clone --preview --pull --push",
     "Choices that later deployments keep": (
         "--route --no-route --omit --no-omit --heal --no-heal --close-port --no-close-port --adopt-routes"
     ),

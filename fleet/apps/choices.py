@@ -70,6 +70,8 @@ class Changes(Struct, frozen=True):
 
     added: tuple[Choice, ...] = ()
     removed: tuple[ChoiceKey, ...] = ()
+    #: The profiles whose services are removed.
+    ended_profiles: tuple[str, ...] = ()
 
     def applied_to(self, stored: Iterable[Choice]) -> tuple[Choice, ...]:
         """The choices of the next release."""

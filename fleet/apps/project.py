@@ -113,6 +113,8 @@ class Project(Struct, frozen=True):
     writable_paths: list[WritablePath] = []
     #: The name that its files or variables state, whatever ``--name`` says.
     stated_name: str = ""
+    #: The live unit files that stay as they are, because the profiles of their services are not enabled.
+    kept: tuple[str, ...] = ()
 
 
 def check_name(name: str) -> str:

@@ -100,8 +100,10 @@ class Source:
     choices: Sequence[Choice] = ()
     #: by section and key, the values of secrets and configs whose variables only an included project sets
     included_values: Mapping[tuple[str, str], str] = field(default_factory=dict)
-    #: the services that no active profile enables, each with its profiles
-    inactive_services: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    #: the services that no active profile enables, each with its profiles; None if Compose cannot read them
+    inactive_services: Mapping[str, Sequence[str]] | None = field(default_factory=dict)
+    #: the profiles whose live services are removed
+    ended_profiles: Sequence[str] = ()
     #: the user and the group that run the command
     author: tuple[int, int] = (0, 0)
     #: what the options remove on purpose: some choices or routes, and all routes from Traefik's labels

@@ -22,6 +22,7 @@ from . import (
     placement,
     private_keys,
     process,
+    profiles,
     routing,
     schedules,
     source,
@@ -52,11 +53,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     model = source.read(given, report)
     application = check_name(name) if name else name_from(model.name)
     context = Context(given, model, report, application, origin or given.directory)
-    if given.inactive_profiles:
-        report.note(
-            ("profiles",), f"not deployed unless you enable them with --profile: {', '.join(given.inactive_profiles)}"
-        )
-    _warn_of_forgotten_profiles(context)
+    kept = profiles.keep_services(context)
     omissions.scale_to_zero(context)
     _add_units(context)
     omissions.record(context)
@@ -123,20 +120,8 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         cluster=context.model.extension.cluster,
         dropped_choices=tuple(context.dropped_choices),
         shared_networks=tuple(networks.shared.values()),
+        kept=tuple(kept),
     )
-
-
-def _warn_of_forgotten_profiles(context: Context) -> None:
-    """Warn of each deployed service whose profile is not enabled this time.
-
-    Unlike ``docker compose up``, a release removes the services that it does not contain.
-    """
-    deployed = context.source.deployed.texts if context.source.deployed is not None else {}
-    for name, profiles in sorted(context.source.inactive_services.items()):
-        unit = f"{context.application}-{slug(name)}"
-        if f"{unit}.service" in deployed or f"{unit}@.service" in deployed:
-            text = f"is removed, because its profile is not enabled; to keep it, add --profile {profiles[0]}"
-            context.report.warn(("services", name), text)
 
 
 def _depended_on(context: Context, condition: str) -> set[str]:

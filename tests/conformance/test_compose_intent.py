@@ -50,7 +50,7 @@ def test_each_included_project_has_its_own_variables_for_secrets(tmp_path: Path)
         read_compose(write(tmp_path, {"queue.env": ""}), "shop")
 
 
-def test_a_forgotten_profile_and_a_timeout_in_months_get_warnings(tmp_path: Path) -> None:
+def test_a_forgotten_profile_gets_a_note_and_a_timeout_in_months_a_warning(tmp_path: Path) -> None:
     text = """
 services:
   job: {image: a, deploy: {mode: replicated-job}, x-argosy: {timeout: 30M}}
@@ -60,5 +60,5 @@ services:
     translate = read_translator(write(tmp_path, {"compose.yaml": text}), "shop")
     said = notes(translate(deployed=Deployed({"shop-job.service": "", "shop-mail-relay.service": ""})))
     assert "warning: job: x-argosy.timeout: 30M means 30 months; for minutes, write 30m" in said
-    assert "warning: mail_relay: is removed, because its profile is not enabled; to keep it, add --profile mail" in said
-    assert "debug: is removed" not in said and "is removed" not in notes(translate())
+    assert "mail-relay: it stays as it is; '--profile mail' updates it, and '--no-profile mail' removes it" in said
+    assert "debug: it stays" not in said and "it stays" not in notes(translate())

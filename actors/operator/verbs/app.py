@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Struct
 
@@ -14,6 +14,7 @@ from fleet.causes import Cause
 from fleet.figures.values import RequestFigures
 from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
+from fleet.version import KEEPS_SERVICES, Since
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Deferred, Verb, optional
@@ -52,6 +53,8 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     #: The harms that the user accepts for this deployment, each as ``KIND`` or ``KIND:SUBJECT``.
     accepted: tuple[str, ...] = ()
     evidence: Evidence = Evidence()
+    #: The unit files that the release takes over from the live one, and neither changes nor starts.
+    kept: Annotated[tuple[str, ...], Since(KEEPS_SERVICES)] = ()
 
 
 class DeployArguments(_DeployKeywords, frozen=True):

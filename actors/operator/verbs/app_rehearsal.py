@@ -103,6 +103,7 @@ def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
         no_snapshot=candidate.no_snapshot,
         reading=candidate.reading,
         provenance=candidate.provenance,
+        kept=candidate.kept,
     )
 
 

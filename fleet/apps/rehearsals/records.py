@@ -216,3 +216,4 @@ class Candidate(Record, frozen=True, omit_defaults=True):
     maintenance: bool = False
     provenance: Provenance | None = None
     ignore_obstacles: bool = False
+    kept: tuple[str, ...] = ()

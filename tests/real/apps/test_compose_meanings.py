@@ -139,7 +139,7 @@ def test_new_files_stay_until_the_service_that_has_old_ones_is_replaced(site: Si
     project.deploy("--profile", "old")
     waiting = "until [ -e /code/go ]; do sleep 0.2; done"
     (project.folder / "code/migrate").write_text(waiting)
-    project.deploy("--no-block")
+    project.deploy("--no-block", "--no-profile", "old")
     project.read("app", "grep until /code/migrate")
     site.ok("--timeout", "150", "unit", "restart", "restarted-old")
     assert project.read("old", "cat /code/migrate; touch /code/go") == waiting

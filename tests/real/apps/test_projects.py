@@ -234,7 +234,7 @@ def test_a_global_service_is_rolled_and_replicas_and_profiles_come_and_go(site: 
     assert {machine for unit, machine in monitor.machines().items() if "@" in unit} == {"h1", "h2", "h3"}
     assert monitor.answer("debug", "collector") == "collector"
 
-    monitor.deploy(COLLECTORS="1", EDITION="2")
+    monitor.deploy("--no-profile", "debug", COLLECTORS="1", EDITION="2")
     assert exporters() == ["h1-2", "h2-2", "h3-2"]
     wait_until("the others have stopped", lambda: monitor.containers().keys() == first.keys())
     assert monitor.containers()["collector@1"] == first["collector@1"]

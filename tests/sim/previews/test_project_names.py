@@ -97,19 +97,71 @@ def test_a_terminal_asks_before_a_second_copy_and_both_choices_work(person: Pers
     assert "new application" not in person.run("billing", "deploy").output
 
 
-def test_a_person_may_agree_and_a_script_goes_on(person: Person) -> None:
+def test_a_person_may_agree_and_a_script_needs_a_name(person: Person) -> None:
     person.write("blog")
     person.commit("blog", "blog-fix", "blog-ci", "blog-tty")
     person.run("blog", "deploy .")
     assert "deployed as blog" in person.run("blog-ci", "plan", FAILED).stderr
-    done = person.run("blog-ci", "deploy . --json")
+    assert "a script must choose with --name" in person.run("blog-ci", "deploy .", FAILED).stderr
+    assert person.applications() == {"blog"}
+    done = person.run("blog-ci", "deploy . --json --name blog-ci")
     assert "'--name blog'" in done.stderr
     assert any("deployed as blog (volumes: blog.media-dir)" in note for note in json.loads(done.stdout)["notes"])
     person.sit_down(has_keyboard=False)
-    assert QUESTION not in person.run("blog-tty", "deploy").output
+    assert QUESTION not in person.run("blog-tty", "deploy", FAILED).output
     person.sit_down()
     assert QUESTION in person.run("blog-fix", "deploy", answer="y").stderr
-    assert person.applications() == {"blog", "blog-ci", "blog-fix", "blog-tty"}
+    assert person.applications() == {"blog", "blog-ci", "blog-fix"}
+
+
+def write_forum(person: Person, folder: str, **top: object) -> None:
+    """Write a project with another service than the blog's, but a volume of the same name."""
+    (person.team.folder / folder).mkdir(exist_ok=True)
+    service = {"image": image_of(2), "volumes": [f"data:{ROWS}"], "environment": {"DB_PASSWORD": "of-forum"}, **SERVER}
+    project = {"services": {"sql": service}, "volumes": {"data": {}}, **top}
+    (person.team.folder / folder / "compose.yaml").write_text(json.dumps(project))
+
+
+@pytest.mark.parametrize(("blog", "forum"), [("blog", "forum"), ("", "forum"), ("blog", "")])
+def test_a_mistaken_name_takes_over_nothing(person: Person, blog: str, forum: str) -> None:
+    site = person.team.site
+    person.write("blog", f"data:{ROWS}", volumes={"data": {}}, **({"name": blog} if blog else {}))
+    person.run("blog", "deploy .")
+    write_forum(person, "forum", **({"name": forum} if forum else {}))
+    before = site.containers.running("blog"), site.ask("secret.list", {})
+    plan = json.loads(person.run("forum", "plan . --name blog --json", FAILED).stdout)
+    assert [(harm["kind"], harm["subject"]) for harm in plan["harms"]] == [("other-project", "blog")]
+    refusal = person.run("forum", "deploy . --name blog", FAILED).stderr
+    assert "would remove all its services (web)" in refusal
+    person.run("forum", "deploy . --name blog --accept other-project:shop", FAILED)
+    assert "the kind must be one of" in person.run("forum", "deploy . --name blog --accept other", USAGE).stderr
+    assert (site.containers.running("blog"), site.ask("secret.list", {})) == before
+    (option,) = quoted(refusal, "--accept")
+    assert "release 2 of blog is live" in person.run("forum", f"deploy . --name blog {option}").output
+    assert "release 3 of blog is live" in person.run("forum", "rollback blog").output
+
+
+def test_a_terminal_asks_before_it_takes_over_and_the_cluster_refuses_by_itself(person: Person) -> None:
+    person.write("blog")
+    person.run("blog", "deploy .")
+    write_forum(person, "forum", name="forum")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cli.apps.consent.Consent.settle", lambda *_: None)
+        assert "nothing was changed" in person.run("forum", "deploy . --name blog", FAILED).stderr
+        assert "nothing was changed" in person.run("forum", "deploy . --name blog --rehearse", FAILED).stderr
+    person.sit_down()
+    assert "Replace blog?" in person.run("forum", "deploy --name blog", FAILED).stderr
+    assert {one.service for one in person.team.site.containers.running("blog")} == {"web"}
+    assert "release 2 of blog is live" in person.run("forum", "deploy --name blog", answer="y").output
+
+
+def test_a_script_may_rename_all_services_and_deploy_another_project_of_the_folder(person: Person) -> None:
+    person.write("blog", name="blog")
+    person.run("blog", "deploy . --name staging")
+    write_forum(person, "clone", name="blog")
+    assert "release 2 of staging is live" in person.run("clone", "deploy . --name staging").output
+    person.write("clone", name="monitoring")
+    assert "release 1 of monitoring is live" in person.run("clone", "deploy .").output
 
 
 @pytest.mark.parametrize("keeps", ["name", "data", "data of a running application"])
@@ -162,7 +214,7 @@ def test_a_taken_route_is_explained_with_applications(person: Person) -> None:
     person.write("site", name="blog")
     person.run("site", "deploy . --route web=blog.test")
     person.write("site", version=2, name="journal")
-    refusal = person.run("site", "deploy . --route web=blog.test", USAGE).stderr.splitlines()[-1]
+    refusal = person.run("site", "deploy . --route web=blog.test --name journal", USAGE).stderr.splitlines()[-1]
     assert "blog.test belongs to the application blog" in refusal and "Service=" not in refusal
     (option,) = quoted(refusal, "--name")
     assert "release 2 of blog is live" in person.run("site", f"deploy . --route web=blog.test {option}").output
@@ -285,7 +337,7 @@ def test_advice_that_leads_to_a_running_application_says_what_it_replaces(person
     person.commit("blog", "blog-staging")
     person.run("blog", "deploy . --route web=blog.test")
     person.write("blog-staging", version=2, name="blog-staging")
-    lines = person.run("blog-staging", "deploy . --route web=blog.test", USAGE).stderr.splitlines()
+    lines = person.run("blog-staging", "deploy . --route web=blog.test --name blog-staging", USAGE).stderr.splitlines()
     offers = [line for line in lines if "'--name blog'" in line]
     assert len(offers) == 2 and all("replace" in line for line in offers)
 

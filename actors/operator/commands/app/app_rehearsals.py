@@ -75,6 +75,7 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
         search=args.search,
         no_snapshot=args.no_snapshot,
         backs_up=args.backs_up,
+        kept=args.kept,
     )
     new = replace(new, maintenance=args.maintenance, provenance=args.provenance, ignore_obstacles=args.ignore_obstacles)
     return await _begin(

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from fleet.apps import _learned_keys, choices, identity, parts
+from fleet.apps import _learned_keys, choices, identity, kept_parts, parts
 from fleet.apps.project import ProjectError
 from fleet.apps.records import APPS, PARTS_MAX, RELEASE_BYTES_MAX, UNITS_MAX, AppRecord, Contents, Part
 from fleet.apps.restart_with import as_submitted, stamped
@@ -73,10 +73,12 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
     adopted = path_volumes.adopted_paths(call, name, args.search.paths if args.search is not None else ())
     paths = adopted | path_volumes.converted_paths(call.fleet, name)
     args = replace(args, files=await path_volumes.with_volumes(call, name, args.files, paths))
-    files = await check_files(call, args, is_plan)
-    _refuse_foreign_units(name, files)
     record = call.fleet.find(AppRecord, APPS, name)
     live = contents(call.fleet, name, record.current).parts if record is not None else {}
+    kept = Contents({unit: live[unit] for unit in args.kept if unit in live})
+    args = _with_kept(args, kept)
+    files = await check_files(call, args, is_plan)
+    _refuse_foreign_units(name, files)
     if record is not None and not args.is_named:
         _refuse_other_project(args, record, files, live)
     files.warnings.extend(
@@ -86,8 +88,10 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
     )
     if record is not None and args.reading is not None and args.reading.kind != "units":
         files.texts.update(_learned_keys.kept_texts(files.texts, live, record))
-    files.texts.update(stamped(files.texts, files.services))
+    files.texts.update(stamped(files.texts, files.services) | kept.by_name())
     new = _contents_of(call, files, args.replicas)
+    if problem := kept_parts.missing_requirement(name, kept, new):
+        raise BadRequest(problem)
     files.warnings.extend(
         f"{unit}: no instance is started; set Replicas= in [X-Argosy]"
         for unit, part in new.parts.items()
@@ -99,6 +103,13 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
         order = part.policy.order if spec.name.is_template or databases.written(spec) else ""
         files.warnings.extend(second_writers(spec, part.content, len(part.units), order))
     return files, new
+
+
+def _with_kept(args: DeployArguments, kept: Contents) -> DeployArguments:
+    """Return the arguments with the files that the release takes over from the live one."""
+    given = [file for file in args.files if file.name not in kept.parts]
+    taken = [UnitFile(unit, as_submitted(text), unit) for unit, text in kept.by_name().items()]
+    return replace(args, files=[*given, *taken], replicas=args.replicas | kept.replicas())
 
 
 async def read_restored(call: Call, name: str, saved: Contents) -> Contents:

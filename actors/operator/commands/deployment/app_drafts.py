@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from fleet.apps import _predecessors, _setup_jobs, handover, parts, path_volumes, storage
+from fleet.apps import _predecessors, _setup_jobs, handover, kept_parts, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
 from fleet.apps.maintenance import services_to_stop
@@ -90,6 +90,11 @@ class Draft:
         return bool(self.changes) and not _is_deploying(self.record)
 
     @property
+    def is_first(self) -> bool:
+        """Whether the application has no live release."""
+        return self.record is None or not self.record.current
+
+    @property
     def runs_job(self) -> bool:
         """Whether it starts a job, such as a migration."""
         return any(part.is_job and part.units and name in self.changes for name, part in self.new.parts.items())
@@ -130,11 +135,13 @@ async def draft_release(
     has_window: bool = False,
     is_proven: bool = False,
     is_copy: bool = False,
+    kept: Collection[str] = (),
 ) -> Draft:
     """Compare a release with the application as it is now; raises whatever prevents it.
 
     ``part_of`` has the kinds of running operations that the release is a step of. ``is_proven`` is as in its entry.
-    ``is_copy`` tells that all services start anew on copied data, as in a new clone or a restore.
+    ``is_copy`` tells that all services start anew on copied data, as in a new clone or a restore. ``kept`` names
+    the parts that are taken over from the live release.
     """
     fleet = call.fleet
     await parse_related(call, fleet.stored_units(), [])
@@ -151,11 +158,12 @@ async def draft_release(
     if record is not None and _is_deploying(record):
         return Draft(name, record, revision, new, seen, record.releases[-1].changes)
     _refuse_taken(fleet, name, record, new, seen)
-    changes |= _changes_by_hand(new, old, changes)
+    changes = kept_parts.without(kept, old, changes | _changes_by_hand(new, old, changes))
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
     needs_window = has_window and changes and (old.parts or await _is_in_maintenance(call, name, record))
     window = MaintenancePlan() if needs_window else None
-    changes, window, due = _with_consequences(fleet, new, old, seen, changes, window, stops_all, is_proven)
+    resting = kept_parts.at_rest(kept, old, seen)
+    changes, window, due = _with_consequences(new, old, seen, changes, window, stops_all, is_proven, resting)
     due = _setup_jobs.find_in_copy(new, seen) if is_copy else due
     setup_jobs = _runnable(new, due) if is_copy or not is_proven else ()
     changes = dict.fromkeys(setup_jobs, Change.START) | changes
@@ -227,7 +235,6 @@ def _refuse_taken(
 
 
 def _with_consequences(
-    fleet: FleetMirror,
     new: Contents,
     old: Contents,
     seen: Mapping[str, Seen],
@@ -235,16 +242,22 @@ def _with_consequences(
     window: MaintenancePlan | None,
     stops_all: bool,
     is_proven: bool,
+    resting: Collection[str],
 ) -> tuple[dict[str, Change], MaintenancePlan | None, dict[str, _setup_jobs.Due]]:
     """Return the changes with the jobs that run again and what a window stops, that window, and all due jobs.
 
-    A window stops the dependents of each job. They may start empty, and so make further jobs due.
+    A window stops the dependents of each job. They may start empty, and so make further jobs due. The
+    ``resting`` parts are left alone.
     """
     while True:
         stopped = changes.keys() if stops_all else window.stops if window is not None else ()
         due = _setup_jobs.find(new, old, _setup_jobs.replaced_by(new, changes, seen, stopped), seen, is_proven)
+        due = {job: why for job, why in due.items() if job not in resting}
         changes = dict.fromkeys(() if is_proven else _runnable(new, due), Change.START) | changes
-        if window is None or window.stops == (stops := services_to_stop(new, old, changes)):
+        if window is None:
+            return changes, window, due
+        stops = tuple(name for name in services_to_stop(new, old, changes) if name not in resting)
+        if window.stops == stops:
             return changes, window, due
         window = MaintenancePlan(stops)
         changes = dict.fromkeys(stops, Change.START) | changes

@@ -35,8 +35,8 @@ from fleet.apps.records import (
     Release,
     release_key,
 )
-from fleet.apps.rehearsals.records import REHEARSALS, Purpose
-from fleet.apps.remembered import REMEMBERED, at_first_attempt
+from fleet.apps.rehearsals.records import REHEARSALS, Purpose, Run
+from fleet.apps.remembered import REMEMBERED, Remembered, at_first_attempt
 from fleet.apps.restore_record import RestoreRecord
 from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
@@ -94,11 +94,61 @@ class DataRestores:
         return tuple(operation.id for operation in self.operations)
 
 
+@dataclass(frozen=True, slots=True)
+class _Order:
+    """What a command asks a release to do. The fields of a deployment are explained in :class:`DeployArguments`."""
+
+    name: str
+    files: CheckedFiles
+    new: Contents
+    reading: Reading | None = None
+    provenance: Provenance | None = None
+
+    search: Search | None = None
+    checkout: Checkout | None = None
+    no_snapshot: bool = False
+    backed_up: str = ""
+    rehearsal: int = 0
+    has_window: bool = False
+    is_forced: bool = False
+    kept: tuple[str, ...] = ()
+    find_harms: Callable[[Draft], list[Harm]] | None = None
+
+    #: The number of the release that a rollback returns to, and the live one whose protections it has taken.
+    restores: int = 0
+    based_on: int = 0
+    #: It is set for the restore of a backup.
+    request: RestoreRecord | None = None
+    #: It is set if the release itself replaces data.
+    data: DataRestores | None = None
+    #: It is set for the first release of a clone.
+    clone: CloneRecord | None = None
+
+    @property
+    def replaces_data(self) -> bool:
+        """Whether the application starts on other data than it has had."""
+        return self.request is not None or self.data is not None
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether all services start anew on copied data."""
+        return self.request is not None or self.clone is not None
+
+    @property
+    def part_of(self) -> frozenset[Kind]:
+        """The kinds of running operations that the release is a step of, and so does not conflict with."""
+        if self.request is not None:
+            return _PART_OF_RESTORE
+        if self.data is not None and self.data.conversion is None:
+            return frozenset({Kind.PARTIAL_ROLLBACK})
+        return frozenset({Kind.REHEARSAL, Kind.SCHEDULED_UPDATE}) if self.rehearsal else frozenset()
+
+
 async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Return what ``app.deploy`` would change with these arguments, without changing anything."""
     files, new = await read_deployed(call, args, is_plan=True)
     refuse_forgotten_choices(call, args, new)
-    draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance)
+    draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance, kept=args.kept)
     await refuse_collisions(call, draft)
     answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
     answer = await with_summary(call, draft, answer, args.reading, args.search)
@@ -116,8 +166,7 @@ async def deploy(call: Call, args: DeployArguments, is_rehearsal: bool = False) 
     provenance = args.provenance
     if provenance is not None and args.checkout is not None:
         provenance = replace(provenance, stated_name=args.checkout.stated_name)
-    answer = await _begin(
-        call,
+    order = _Order(
         args.name,
         files,
         new,
@@ -130,8 +179,10 @@ async def deploy(call: Call, args: DeployArguments, is_rehearsal: bool = False) 
         has_window=args.maintenance,
         provenance=provenance,
         is_forced=args.ignore_obstacles,
+        kept=args.kept,
         find_harms=None if is_rehearsal else partial(harms_of, call, args),
     )
+    answer = await _begin(call, order)
     if args.ignore_obstacles:
         await _force(call, args.name, answer.release)
     return answer
@@ -158,7 +209,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
             f"release {number} of {name} is production's, and would leave the preview without its URL; deploy another "
             f"commit, or add '--to {number}'"
         )
-    answer = await _begin(call, name, await files_of(call, new), new, restores=number, based_on=record.current)
+    answer = await _begin(call, _Order(name, await files_of(call, new), new, restores=number, based_on=record.current))
     if notes and not answer.changes:
         notes.append(f"note: release {number} differs in nothing else; --to chooses another release")
     return replace(answer, notes=[*notes, *answer.notes])
@@ -192,7 +243,7 @@ async def begin_with_data(call: Call, name: str, number: int, data: DataRestores
     """Begin a rollback to release ``number`` that also stops the application and restores its earlier data."""
     live = find_app(call.fleet, name).current
     new, _ = await read_earlier(call, name, number, old_routes)
-    return await _begin(call, name, await files_of(call, new), new, restores=number, data=data, based_on=live)
+    return await _begin(call, _Order(name, await files_of(call, new), new, restores=number, data=data, based_on=live))
 
 
 async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Contents, data: DataRestores) -> AppPlan:
@@ -201,15 +252,8 @@ async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Conte
     It stops the application for the final pass of the copy, and then starts it with the volume mounted.
     """
     record = find_app(call.fleet, name)
-    return await _begin(
-        call,
-        name,
-        files,
-        new,
-        data=data,
-        reading=record.reading_of(record.current),
-        provenance=record.provenance_of(record.current),
-    )
+    live = record.current
+    return await _begin(call, _Order(name, files, new, record.reading_of(live), record.provenance_of(live), data=data))
 
 
 async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
@@ -235,7 +279,7 @@ async def begin_restored(
     reading = record.reading_of(record.current) if record is not None else None
     provenance = record.provenance_of(record.current) if record is not None else Provenance(commit)
     files = await files_of(call, saved)
-    return await _begin(call, name, files, saved, request=request, reading=reading, provenance=provenance)
+    return await _begin(call, _Order(name, files, saved, reading, provenance, request=request))
 
 
 async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneRecord) -> AppPlan:
@@ -244,9 +288,7 @@ async def begin_cloned(call: Call, name: str, sealed: Contents, clone: CloneReco
     source = call.fleet.find(AppRecord, APPS, clone.source)
     reading = source.reading_of(clone.release) if source is not None else None
     provenance = source.provenance_of(clone.release) if source is not None else None
-    return await _begin(
-        call, name, await files_of(call, sealed), sealed, reading=reading, clone=clone, provenance=provenance
-    )
+    return await _begin(call, _Order(name, await files_of(call, sealed), sealed, reading, provenance, clone=clone))
 
 
 def _rollback_target(fleet: FleetMirror, name: str, record: AppRecord, to: int) -> int:
@@ -286,100 +328,110 @@ def _fetch_on(fleet: FleetMirror, draft: Draft, rows: list[PlanRow]) -> dict[str
     return chosen
 
 
-async def _begin(
-    call: Call,
-    name: str,
-    files: CheckedFiles,
-    new: Contents,
-    restores: int = 0,
-    search: Search | None = None,
-    checkout: Checkout | None = None,
-    request: RestoreRecord | None = None,
-    no_snapshot: bool = False,
-    backed_up: str = "",
-    data: DataRestores | None = None,
-    reading: Reading | None = None,
-    clone: CloneRecord | None = None,
-    rehearsal: int = 0,
-    has_window: bool = False,
-    based_on: int = 0,
-    provenance: Provenance | None = None,
-    is_forced: bool = False,
-    find_harms: Callable[[Draft], list[Harm]] | None = None,
-) -> AppPlan:
+async def _begin(call: Call, order: _Order) -> AppPlan:
     """Check a release, record it in one transaction, and return its plan. Every kind of release begins here.
 
     If another command changes the application in the meantime, the release is drafted and checked again.
-
-    ``restores`` is the number of the release that a rollback returns to. ``request`` is set for the restore of a
-    backup, ``data`` if the release replaces data, and ``clone`` for the first release of a clone. ``backed_up`` is the
-    id of a backup that was made for the release, and ``rehearsal`` the number of a rehearsal that it has passed.
-    ``based_on`` is the live release whose protections a rollback has taken.
     """
-    # A release that replaces data keeps the replaced data, so it needs no snapshots.
-    replaces_data = request is not None or data is not None
-    is_proven = bool(restores) or replaces_data or clone is not None
-    is_copy = request is not None or clone is not None
-    part_of = _part_of(request, data, rehearsal)
-    draft_now = partial(draft_release, call, name, files, new, search, part_of=part_of, has_window=has_window)
+    name = order.name
     for _ in range(EDIT_TRIES):
-        draft = await draft_now(stops_all=data is not None, is_proven=is_proven, is_copy=is_copy)
-        if based_on and draft.is_new and draft.record is not None and draft.record.current != based_on:
-            raise Failed(f"{name} was deployed meanwhile, and stays as it is; repeat the command")
-        remembered = await remembered_of(call, name) if clone is None else None
-        is_first = draft.record is None or not draft.record.current
-        ends_remembering = remembered is not None and not call.keeps_rights and bool(is_first or checkout or request)
-        harms = find_harms(draft) if find_harms is not None else []
-        if not restores and request is None:  # Nothing of this must block a rollback or a restore.
-            await _refuse_harm(call, draft, harms, is_forced)
-        answer = await plan_of(
-            call, draft, files, bool(restores), no_snapshot or replaces_data, bool(backed_up), not replaces_data
-        )
-        answer = await with_summary(call, draft, replace(answer, harms=harms), reading, search, bool(restores))
-        rehearsed = passed_rehearsal(call, name, rehearsal, draft.record) if rehearsal else None
-        if not draft.is_new and data is not None:
+        draft = await _draft(call, order)
+        remembered = await remembered_of(call, name) if order.clone is None else None
+        answer = await _checked_plan(call, order, draft)
+        rehearsed = passed_rehearsal(call, name, order.rehearsal, draft.record) if order.rehearsal else None
+        if not draft.is_new and order.data is not None:
             raise Failed(f"another command is changing {name}; see 'argosy app status {name}'")
         if not draft.is_new:
-            await _confirm_live(call, draft, ends_remembering)
+            await _confirm_live(call, draft, _ends_remembering(call, order, draft, remembered))
             return answer
-        if answer.snapshots and not restores and draft.snapshot_refusal:
+        if answer.snapshots and not order.restores and draft.snapshot_refusal:
             raise Failed(draft.snapshot_refusal)
-
-        entry = _history_entry(call, draft, restores, backed_up, reading, rehearsal, provenance)
-        entry = _with_origin(call.fleet, name, entry, request, clone, data)
-        if data is not None and data.conversion is not None:  # It creates the volume, so the release must not.
-            draft.data.replication.records.pop(data.operations[0].volume, None)
-
-        begun = _with_release(call.fleet, draft, entry, answer)
-        if draft.record is None and remembered is not None:
-            begun = replace(begun, window=remembered.window)
-        if begun.failed_migration and not has_window and not replaces_data:
-            answer.notes.append(f"warning: {maintenance.outlasts_release(name, begun)}")
-        guards, steps = homes_transaction(call, draft.data)
-        is_attempt = is_first and not is_copy and not call.keeps_rights
-        if is_attempt and (attempt := at_first_attempt(new, checkout, remembered)) is not None:
-            steps = [*steps, commands.put(key_of(REMEMBERED, name), attempt.dump())]
-            ends_remembering = True
-        deployment = replace(_deployment_of(begun, draft, answer, is_forced), ends_remembering=ends_remembering)
-        if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
-            admit_update(call, name)
-            deployment = replace(deployment, snapshots_yield=False, needs_way_back=True)
-        if rehearsed is not None:
-            guards += [unchanged(call.fleet, REHEARSALS, name)]
-        if data is not None:
-            deployment = replace(deployment, restores=data.ids, leaves_damage=data.leaves_damage)
-            guards = guards + data.transaction[0]
-            steps = steps + data.transaction[1]
-        begun = replace(begun, checkout=checkout or begun.checkout, deployment=deployment, platforms=draft.platforms)
-        begun = replace(begun, retired=old_containers.to_put_back(draft))
-        record_guards, record_steps = _record_transaction(name, draft, begun, new)
-        commit = partial(_commit, call, draft, part_of, guards + record_guards, steps + record_steps)
-        revision = await old_containers.retire_for(call, draft, commit)
+        guards, steps = _transaction(call, order, draft, answer, remembered, rehearsed)
+        revision = await old_containers.retire_for(
+            call, draft, partial(_commit, call, draft, order.part_of, guards, steps)
+        )
         if revision:
             await call.fleet.catch_up(APPS, revision)
             return answer
         await catch_up(call, name)
     raise Failed(f"too many concurrent changes to {name}; nothing was changed")
+
+
+async def _draft(call: Call, order: _Order) -> Draft:
+    """Compare the release with the application as it is now."""
+    draft = await draft_release(
+        call,
+        order.name,
+        order.files,
+        order.new,
+        order.search,
+        stops_all=order.data is not None,
+        part_of=order.part_of,
+        has_window=order.has_window,
+        is_proven=bool(order.restores) or order.replaces_data or order.is_copy,
+        is_copy=order.is_copy,
+        kept=order.kept,
+    )
+    if order.based_on and draft.is_new and draft.record is not None and draft.record.current != order.based_on:
+        raise Failed(f"{order.name} was deployed meanwhile, and stays as it is; repeat the command")
+    return draft
+
+
+async def _checked_plan(call: Call, order: _Order, draft: Draft) -> AppPlan:
+    """Return the plan of a release, or raise the error that refuses it."""
+    is_rollback = bool(order.restores)
+    harms = order.find_harms(draft) if order.find_harms is not None else []
+    if not is_rollback and order.request is None:  # Nothing of this must block a rollback or a restore.
+        await _refuse_harm(call, draft, harms, order.is_forced)
+    # A release that replaces data keeps the replaced data, so it needs no snapshots.
+    no_snapshot = order.no_snapshot or order.replaces_data
+    answer = await plan_of(
+        call, draft, order.files, is_rollback, no_snapshot, bool(order.backed_up), not order.replaces_data
+    )
+    return await with_summary(call, draft, replace(answer, harms=harms), order.reading, order.search, is_rollback)
+
+
+def _ends_remembering(call: Call, order: _Order, draft: Draft, remembered: Remembered | None) -> bool:
+    """Return whether the release applies what is remembered of the application, so that it can be forgotten."""
+    return remembered is not None and not call.keeps_rights and bool(draft.is_first or order.checkout or order.request)
+
+
+def _transaction(
+    call: Call, order: _Order, draft: Draft, answer: AppPlan, remembered: Remembered | None, rehearsed: Run | None
+) -> Transaction:
+    """Return the guards and writes that begin a checked release."""
+    name = order.name
+    data = order.data
+    entry = _with_origin(call.fleet, name, _history_entry(call, draft, order), order.request, order.clone, data)
+    if data is not None and data.conversion is not None:  # It creates the volume, so the release must not.
+        draft.data.replication.records.pop(data.operations[0].volume, None)
+    begun = _with_release(call.fleet, draft, entry, answer)
+    if draft.record is None and remembered is not None:
+        begun = replace(begun, window=remembered.window)
+    if begun.failed_migration and not order.has_window and not order.replaces_data:
+        answer.notes.append(f"warning: {maintenance.outlasts_release(name, begun)}")
+
+    guards, steps = homes_transaction(call, draft.data)
+    ends_remembering = _ends_remembering(call, order, draft, remembered)
+    is_attempt = draft.is_first and not order.is_copy and not call.keeps_rights
+    if is_attempt and (attempt := at_first_attempt(order.new, order.checkout, remembered)) is not None:
+        steps = [*steps, commands.put(key_of(REMEMBERED, name), attempt.dump())]
+        ends_remembering = True
+    deployment = replace(_deployment_of(begun, draft, answer, order.is_forced), ends_remembering=ends_remembering)
+    if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
+        admit_update(call, name)
+        deployment = replace(deployment, snapshots_yield=False, needs_way_back=True)
+    if rehearsed is not None:
+        guards += [unchanged(call.fleet, REHEARSALS, name)]
+    if data is not None:
+        deployment = replace(deployment, restores=data.ids, leaves_damage=data.leaves_damage)
+        guards = guards + data.transaction[0]
+        steps = steps + data.transaction[1]
+
+    begun = replace(begun, checkout=order.checkout or begun.checkout, deployment=deployment, platforms=draft.platforms)
+    begun = replace(begun, retired=old_containers.to_put_back(draft))
+    record_guards, record_steps = _record_transaction(name, draft, begun, order.new)
+    return guards + record_guards, steps + record_steps
 
 
 async def _refuse_harm(call: Call, draft: Draft, harms: list[Harm], is_forced: bool) -> None:
@@ -391,24 +443,21 @@ async def _refuse_harm(call: Call, draft: Draft, harms: list[Harm], is_forced: b
         raise Failed(f"{draft.left_data[0]}. Nothing was changed; to give that data up, deploy with {OVERRIDE}")
 
 
-def _history_entry(
-    call: Call,
-    draft: Draft,
-    restores: int,
-    backed_up: str,
-    reading: Reading | None,
-    rehearsal: int,
-    provenance: Provenance | None,
-) -> Release:
-    """Return the entry for a new release in its application's history. The arguments are those of :func:`_begin`.
+def _history_entry(call: Call, draft: Draft, order: _Order) -> Release:
+    """Return the entry for a new release in its application's history.
 
     A rollback gets the reading and the provenance of the release that it returns to.
     """
-    entry = Release(draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=backed_up)
+    restores = order.restores
+    reading = order.reading
+    provenance = order.provenance
     if draft.record and restores:
         reading = draft.record.reading_of(restores)
         provenance = draft.record.provenance_of(restores)
-    entry = replace(entry, reading=reading, rehearsal=rehearsal, provenance=provenance)
+    entry = Release(
+        draft.number, call.caller, round(call.wall(), 3), draft.changes, restores, backed_up=order.backed_up
+    )
+    entry = replace(entry, reading=reading, rehearsal=order.rehearsal, provenance=provenance)
     local_volumes = draft.data.precautions.without_snapshot
     if local_volumes:
         entry = replace(entry, before=Moment(local=local_volumes))
@@ -487,15 +536,6 @@ def _record_transaction(name: str, draft: Draft, begun: AppRecord, new: Contents
         guards.append(draft.reservation.guard)
         steps.append(draft.reservation.step)
     return guards, steps
-
-
-def _part_of(request: RestoreRecord | None, data: DataRestores | None, rehearsal: int) -> frozenset[Kind]:
-    """Return the kinds of running operations that a release is a step of, and so does not conflict with."""
-    if request is not None:
-        return _PART_OF_RESTORE
-    if data is not None and data.conversion is None:
-        return frozenset({Kind.PARTIAL_ROLLBACK})
-    return frozenset({Kind.REHEARSAL, Kind.SCHEDULED_UPDATE}) if rehearsal else frozenset()
 
 
 async def _commit(

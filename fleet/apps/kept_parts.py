@@ -1,0 +1,39 @@
+"""The parts that a release takes over from the live one, and neither changes nor starts.  Pure.
+
+They belong to Compose services whose profile is not named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from .differences import service_of
+from .parts import Seen
+from .records import Change, Contents
+
+
+def missing_requirement(application: str, kept: Contents, new: Contents) -> str:
+    """Return why a kept part could not go on running in the new release, or an empty string."""
+    for name, part in kept.parts.items():
+        for needed in part.requires:
+            if needed not in new.parts:
+                return (
+                    f"{service_of(application, name)} stays as it is, because its profile is off, but it needs "
+                    f"{needed}, which this release removes. Update it with --profile, or remove it with --no-profile"
+                )
+    return ""
+
+
+def without(kept: Collection[str], live: Contents, changes: Mapping[str, Change]) -> dict[str, Change]:
+    """Return the changes of the parts that are not kept."""
+    untouched = live.parts.keys() & kept
+    return {name: change for name, change in changes.items() if name not in untouched}
+
+
+def at_rest(kept: Collection[str], live: Contents, seen: Mapping[str, Seen]) -> set[str]:
+    """Return the kept jobs, and the kept services that do not run. Starting them would run them again."""
+    return {name for name in live.parts.keys() & kept if live.parts[name].is_job or not _is_running(seen[name])}
+
+
+def _is_running(seen: Seen) -> bool:
+    return any(run.is_launched and not run.has_ended for run in seen.runs.values())
