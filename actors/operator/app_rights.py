@@ -47,7 +47,7 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
     own = {unit for name, part in new.parts.items() for unit in (name, *_units(name, part.replicas))}
     written: dict[str, set[Storage]] = {}
     highest = await _priority_of_new_units(call, application, changed)
-    granted = _granted_lines(call, application, new)
+    granted = [*_granted_lines(call, application, new), *_harmless_choices(new)]
     for name in changed:
         part, known = new.parts[name], fleet.stored_units()
         stored = known[name].record.content if name in known else ""
@@ -80,6 +80,12 @@ async def check_parts(call: Call, application: str, new: Contents, changed: list
             written[unit] = _chosen_storage(unit, part.content)
             await pace.spend(len(part.content))
     await _check_storage(call, application, written)
+
+
+def _harmless_choices(new: Contents) -> list[tuple[str, str]]:
+    """Return the lines of ``--keep-live``. Whoever may ship files may also decide not to."""
+    kept = (choice for choice in choices.read(new.texts()) if choice.kind == choices.Kind.LIVE_FILES)
+    return [(choices.KEY, choice.line.partition("=")[2]) for choice in kept]
 
 
 def _granted_lines(call: Call, application: str, new: Contents) -> list[tuple[str, str]]:

@@ -63,7 +63,7 @@ def open_preview(session: ClientSession, options: DeployOptions) -> tuple[Deploy
     changes = options.changes()
     stores_more = any(choice.kind != Kind.ROUTE for choice in changes.added)
     if options.clone is not None or options.rehearse or options.backup or stores_more:
-        die("--preview excludes --clone, --rehearse, --backup, --omit, --heal and --close-port", USAGE)
+        die("--preview excludes --clone, --rehearse, --backup, --omit, --heal, --keep-live and --close-port", USAGE)
     project, units = _load(options, options.name)
     cluster = _cluster_name.require_intended(session, project.cluster, options.cluster)
     if not options.name and (source := _source_of(session, project)) != project.name:

@@ -29,14 +29,17 @@ def by_volume(files: list[UnitFile], folders: Mapping[Path, SyncedFolder]) -> di
     }
 
 
+def compare(session: ClientSession, application: str, volume: str, tree: sync.Node) -> list[sync.Report]:
+    """Return what a tree would do to each copy of a volume. Raise the session's errors if no machine tells."""
+    return session.try_fetch(file_verbs.COMPARE.query(application, volume, sync.pack(tree.without_data())))
+
+
 def notes(session: ClientSession, application: str, folders: Mapping[str, SyncedFolder]) -> Iterator[Note]:
     """Compare each folder with its volume, as that is now."""
     for volume, folder in folders.items():
         warnings = folder.warnings()
         try:
-            reports = session.try_fetch(
-                file_verbs.COMPARE.query(application, volume, sync.pack(folder.tree.without_data()))
-            )
+            reports = compare(session, application, volume, folder.tree)
         except (RemoteError, ClientTimeout, UnreachableError) as error:
             if folder.tree.children:
                 then = "what the service has written stays, and its log names conflicts"

@@ -50,6 +50,7 @@ class Shipment:
         self._archives: dict[str, bytes] = {}  # by digest
         self._wanted: dict[tuple[str, str], None] = {}  # owners and digests
         self._private: set[str] = set()  # digests
+        self._kept: dict[Path, str] = {}  # versions that the cluster has
 
     def read(self, files: list[UnitFile]) -> list[UnitFile]:
         """Add all files, and print the warnings; exits if a source cannot be read."""
@@ -65,6 +66,19 @@ class Shipment:
         """Read the sources of a file, and return it with their versions; raises :class:`UnitFileError`."""
         return with_lines(file, "files", partial(self._lines, file))
 
+    def keep(self, path: Path, version: str) -> None:
+        """Name a stored version of a single file, instead of shipping the local one."""
+        self._kept[path] = version
+
+    def revise(self, path: Path, tree: sync.Node) -> None:
+        """Ship this tree for a folder with ``mount=sync`` that has been read; raises ``ValueError``."""
+        folder = self.synced[path]
+        folder.revise(tree)
+        replaced = self._digests.pop((path, True))
+        if replaced not in self._digests.values():
+            del self._archives[replaced]
+        self._add_archive(path, True, _entries_of(tree), bool(folder.private.count))
+
     def _lines(self, file: UnitFile, text: str) -> list[str]:
         sources = pins.sources(text)
         lines = []
@@ -72,10 +86,13 @@ class Shipment:
         synced = pins.synced_sources(text)
         for source, known in sources.items() if len(sources) <= FILES_MAX else ():
             path = Path(file.path).parent / source
+            if path in self._kept:
+                lines.append(f"{FILE_VERSION_KEY}={source} {self._kept[path]}")
+                continue
             if known and not os.path.lexists(path):
                 continue  # the text is that of 'unit cat'
             try:
-                digest = self._read(path, source in synced)
+                digest = self.digest_of(path, source in synced)
                 size += len(self._archives[digest])
                 if size > UNIT_BYTES_MAX:
                     raise ValueError(f"unit_bytes_max: the files of a unit have at most {format_size(UNIT_BYTES_MAX)}")
@@ -87,27 +104,33 @@ class Shipment:
                 lines.append(f"{FILE_VERSION_KEY}={source} {owner}/{digest}")
         return lines
 
-    def _read(self, path: Path, is_synced: bool) -> str:
+    def digest_of(self, path: Path, is_synced: bool) -> str:
+        """Read a source unless that has been done, and return the digest of its archive; raises ``ValueError``."""
         if (path, is_synced) not in self._digests:
             private = sync.Paths()
             entries = self._read_synced(path) if is_synced else read_source(path, private)
-            data = packed(entries)
-            digest = self._digests[path, is_synced] = archive.digest_of(len(data), _hashes(data))
-            self._archives[digest] = data
-            if (self.synced[path].private if is_synced else private).count:
-                self._private.add(digest)
-            if sum(map(len, self._archives.values())) > COMMAND_BYTES_MAX:
-                raise ValueError(f"shipped_bytes_max: one command ships at most {format_size(COMMAND_BYTES_MAX)}")
+            is_private = bool((self.synced[path].private if is_synced else private).count)
+            self._add_archive(path, is_synced, entries, is_private)
             if links := leaving_links(entries):
                 shown = ", ".join(sorted(links)[:5])
                 self.notes.append(f"{path}: these links lead out of it, to what is not shipped: {shown}")
         return self._digests[path, is_synced]
 
+    def _add_archive(self, path: Path, is_synced: bool, entries: list[archive.Entry], is_private: bool) -> None:
+        data = packed(entries)
+        digest = archive.digest_of(len(data), _hashes(data))
+        self._digests[path, is_synced] = digest
+        self._archives[digest] = data
+        if is_private:
+            self._private.add(digest)
+        if sum(map(len, self._archives.values())) > COMMAND_BYTES_MAX:
+            raise ValueError(f"shipped_bytes_max: one command ships at most {format_size(COMMAND_BYTES_MAX)}")
+
     def _read_synced(self, path: Path) -> list[archive.Entry]:
         folder = self.synced[path] = SyncedFolder(path)
         if not self._application:  # the plan of an application has them
             self.notes += [f"{path}: {warning}" for warning in folder.warnings()]
-        return [archive.Entry(b"", archive.Kind.FILE, sync.pack(folder.tree))]
+        return _entries_of(folder.tree)
 
     def send(self, session: ClientSession) -> None:
         """Store the pieces that the cluster lacks; exits on an error."""
@@ -128,6 +151,10 @@ def send_archive(
     pieces = archive.split(data)
     for number in session.fetch(file_verbs.OFFER.query(owner, len(data), _hashes(data), is_private, list(public))):
         session.call(file_verbs.PUT(owner, digest, number, pieces[number], is_private))
+
+
+def _entries_of(tree: sync.Node) -> list[archive.Entry]:
+    return [archive.Entry(b"", archive.Kind.FILE, sync.pack(tree))]
 
 
 def _hashes(data: bytes) -> list[str]:

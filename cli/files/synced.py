@@ -77,6 +77,15 @@ class SyncedFolder:
         }
         return [text.format(paths) for text, paths in reasons.items() if paths.count]
 
+    def revise(self, tree: Node) -> None:
+        """Ship another tree, which may have private files of the live release."""
+        self.tree = tree
+        nodes = list(tree.children)
+        for node in nodes:  # It grows during the loop.
+            nodes += node.children
+            if node.is_private or privacy.is_private(node.name, stat.S_IROTH, node.data):
+                self.private.add(node.name)
+
     def first_marks(self) -> bytes:
         """The file ``FIRST_MARKS`` of its import.  What git does not track may be data that only this checkout has."""
         tracked = tracked_files(self.path)

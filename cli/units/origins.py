@@ -19,6 +19,8 @@ from fleet.records import Origin
 GIT_S = 10.0
 #: Clones of local clones that are followed to the original.
 CLONES_MAX = 8
+#: Hooks run with these variables, which point git at their own repository, whatever the folder.
+_HOOK_VARIABLES = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
 #: The forms of a URL in git-clone(1): ``SCHEME://[USER@]HOST[:PORT]/PATH`` and ``[USER@]HOST:PATH``.
 _URL = re.compile(r"[\w+.-]+://(?:[^/]*@)?(?P<host>[^/]+?)(?::\d+)?(?P<path>/[^?#]*)(?:[?#].*)?")
 _SCP = re.compile(r"(?:[^/]*@)?(?P<host>[^/:]+):(?!//)(?P<path>.+)")
@@ -173,12 +175,14 @@ def tracked_files(folder: Path) -> set[bytes] | None:
 
 def _git(folder: Path, *arguments: str) -> str:
     """What git prints; empty if it fails or is not installed."""
-    # hooks run with variables that point git at their own repository, whatever the folder
-    variables = {name: value for name, value in os.environ.items() if name not in ("GIT_DIR", "GIT_WORK_TREE")}
     try:
-        done = subprocess.run(
-            ["git", "-C", folder, *arguments], capture_output=True, check=True, timeout=GIT_S, env=variables
-        )
+        return os.fsdecode(run_git(folder, *arguments)).rstrip("\n")
     except OSError, subprocess.SubprocessError:
         return ""
-    return os.fsdecode(done.stdout).rstrip("\n")
+
+
+def run_git(folder: Path, *arguments: str, stdin: bytes = b"") -> bytes:
+    """Return what git prints. Raise ``OSError`` or ``SubprocessError`` if it is not installed or fails."""
+    variables = {name: value for name, value in os.environ.items() if name not in _HOOK_VARIABLES}
+    command = ["git", "-C", str(folder), *arguments]
+    return subprocess.run(command, input=stdin, capture_output=True, check=True, timeout=GIT_S, env=variables).stdout

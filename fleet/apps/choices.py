@@ -39,6 +39,7 @@ class Kind(StrEnum):
     OMISSION = "omission"
     NETWORK = "network"
     HEALING = "healing"
+    LIVE_FILES = "live-files"
     CLOSED_PORT = "closed-port"
     DATABASE_PORT = "database-port"
 

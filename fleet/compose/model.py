@@ -234,7 +234,8 @@ class VolumeExtension(Struct, frozen=True):
     storage: str = ""
     size: str | int = ""
     sync: bool | None = None
-    edits: bool = True  # whether those of a folder arrive
+    #: True: all local changes are shipped. False: none are. None: those that Git does not track need a decision.
+    edits: bool | None = None
 
 
 class Mount(Struct):

@@ -23,6 +23,7 @@ from ..volumes import of_images
 from ..volumes._machine_paths import is_engine_socket, is_of_every_machine, is_within, looks_like_file
 from . import _writable_paths, contents, folders, private_keys
 from .context import Context, Unit
+from .local_mounts import LocalMounts
 from .model import EXTENSION, BindOptions, Mount, Volume, VolumeExtension
 from .passwords import Passwords
 from .source import Kind
@@ -51,6 +52,7 @@ class Storage:
     def __init__(self, context: Context, passwords: Passwords) -> None:
         self._context = context
         self._passwords = passwords
+        self.local_mounts = LocalMounts(context)
         self._named: dict[str, str] = {}  # by volume, what it was made for
         self._spelling: dict[str, str] = {}  # of local paths, the same on every computer
         self.needs = {name: Needs() for name in context.units}
@@ -93,6 +95,8 @@ class Storage:
     def _is_data(self, name: str, mount: Mount) -> bool:
         place = ("services", name, _ORIGIN)
         kind = self._context.kind(mount.source, place)
+        if kind is Kind.MISSING and self.local_mounts.is_live_file(mount.source):
+            return False
         if kind is not Kind.FOLDER:
             return kind is not Kind.FILE and not mount.read_only
         is_only_read = mount.read_only or folders.is_only_read(mount.target, self._mounts(name))
@@ -179,7 +183,7 @@ class Storage:
                 text.refuse(_ORIGIN, f"{mount.source}:{mount.target}: a mount path cannot contain a colon")
             elif mount.volume.subpath and not (mount.type == "volume" and mount.source in self._context.model.volumes):
                 text.refuse(_ORIGIN, f"{mount.target}: subpath is for named volumes; mount the folder itself")
-            elif mount.extension and mount.source not in self._data and not (mount.type == "volume" and mount.source):
+            elif mount.extension and not self._takes_extension(mount):
                 text.refuse(_ORIGIN, f"{mount.target}: {EXTENSION} is for named volumes, and folders that become one")
             elif mount.type == _LOCAL:
                 self._add_local(unit, mount)
@@ -196,6 +200,12 @@ class Storage:
             else:
                 text.refuse(_ORIGIN, f"the type {mount.type} is not supported: use volume, bind or tmpfs")
 
+    def _takes_extension(self, mount: Mount) -> bool:
+        """A shipped file or folder takes only ``edits: true``."""
+        if mount.type == _LOCAL and mount.extension == VolumeExtension(edits=True):
+            return True
+        return mount.source in self._data or (mount.type == "volume" and bool(mount.source))
+
     def _may_keep_data(self, unit: Unit) -> bool:
         mounts = (one for one in self._mounts(unit.name) if not one.read_only)
         return bool(unit.service.tmpfs) or any(one.type != _LOCAL or one.source in self._data for one in mounts)
@@ -209,9 +219,13 @@ class Storage:
         is_data = path in self._data
         if kind is Kind.SPECIAL:
             text.refuse(_ORIGIN, f"{shown} is a socket or a device of this computer, which the machines cannot reach")
+        elif kind is Kind.MISSING and self.local_mounts.is_live_file(path):
+            self._add_absent_file(unit, mount)
         elif kind is Kind.MISSING and looks_like_file(path, mount.target):
+            self.local_mounts.lacks_file |= not mount.read_only
             text.refuse(_ORIGIN, f"the file {shown} is missing; create it, or a folder of that name if it is one")
         elif kind is Kind.MISSING and not (is_data and mount.bind and mount.bind.create_host_path):
+            self.local_mounts.lacks_file |= not mount.read_only or is_data
             text.refuse(_ORIGIN, f"{shown} is missing; create the file or the folder")
         elif is_data:
             self._check_nesting(unit, path)
@@ -225,6 +239,7 @@ class Storage:
             contents.ship(context, unit, _ORIGIN, path, mount.target, mount=WRITABLE if is_writable else "")
             if is_writable:
                 _writable_paths.add_file(context, unit, mount)
+                self._add_local_mount(unit, path)
             if mount.read_only:
                 text.note(_ORIGIN, f"{shown} is shipped with each release")
             elif is_writable:
@@ -238,6 +253,22 @@ class Storage:
                     )
             else:
                 text.warn(_ORIGIN, f"{shown} is shipped with each release, and the container cannot write to it")
+
+    def _add_absent_file(self, unit: Unit, mount: Mount) -> None:
+        """A fresh clone lacks the files that Git ignores. The client checks that this is one of them."""
+        if not self.local_mounts.repeat_live_file(unit, _ORIGIN, mount.source, mount.target, mount.read_only):
+            unit.text.refuse(_ORIGIN, f"the file {self._context.shown(mount.source)} is missing; create it")
+        elif not mount.read_only:
+            self._add_local_mount(unit, mount.source)
+
+    def _add_local_mount(self, unit: Unit, path: str, volume: str = "") -> None:
+        is_declared = bool(self._extensions.get(path, VolumeExtension()).edits)
+        self.local_mounts.add(unit, path, self._spelling[path], volume, is_declared)
+
+    def _is_written(self, path: str) -> bool:
+        """Whether a service may write to a folder. One that is only read becomes a volume too if it is large."""
+        mounts = ((name, mount) for name in self._users[path] for mount in self._mounts(name) if mount.source == path)
+        return any(not (one.read_only or folders.is_only_read(one.target, self._mounts(name))) for name, one in mounts)
 
     def _may_write_to_copy(self, unit: Unit, mount: Mount) -> bool:
         """A database had better fail than accept what a failover leaves behind."""
@@ -287,11 +318,13 @@ class Storage:
         if kind is Kind.FOLDER and path not in self._databases:
             private_keys.check_imported(context, unit, _ORIGIN, path)
         became = f"{context.shown(path)} becomes the volume {name}"
-        wants_edits = path not in self._databases and self._extensions.get(path, VolumeExtension()).edits
+        wants_edits = path not in self._databases and self._extensions.get(path, VolumeExtension()).edits is not False
         if self._leaves_edits_to_others(unit, path):
             unit.text.note(_ORIGIN, became)
         elif wants_edits and contents.sync(context, unit, _ORIGIN, path, mount.target):
-            unit.text.note(_ORIGIN, f"{became}; each release uploads your local changes, except for permissions")
+            unit.text.note(_ORIGIN, f"{became}; each release uploads your edits, except for permissions")
+            if self._is_written(path):
+                self._add_local_mount(unit, path, name)
         elif kind is not Kind.FOLDER:
             unit.text.note(_ORIGIN, became)
         elif not wants_edits:

@@ -98,14 +98,25 @@ class Mark(NamedTuple):
 
 
 class Paths(msgspec.Struct):
-    """Some paths, and the number of all."""
+    """Some paths as messages name them, and the number of all."""
 
     named: list[str] = []
     count: int = 0
+    #: All of them, as they are. Machines before 0.12.0 leave it empty.
+    every: list[bytes] = []
+
+    @classmethod
+    def of(cls, paths: Iterable[bytes]) -> Paths:
+        """Count these paths."""
+        found = cls()
+        for path in paths:
+            found.add(path)
+        return found
 
     def add(self, path: bytes) -> None:
         """Count a path."""
         self.count += 1
+        self.every.append(path)
         if len(self.named) < NAMED_MAX:
             text = path.decode(errors="backslashreplace") or "."
             self.named.append(text if text.isprintable() else repr(text))
@@ -125,6 +136,11 @@ class Report(msgspec.Struct):
     conflicts: Paths = msgspec.field(default_factory=Paths)
     databases: Paths = msgspec.field(default_factory=Paths)
     kept: Paths = msgspec.field(default_factory=Paths)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether it has every path that it counts."""
+        return all(len(paths.every) == paths.count for paths in msgspec.structs.astuple(self))
 
     def changes(self) -> list[str]:
         """A line for each kind of change."""

@@ -128,6 +128,10 @@ class FileArguments(Arguments, frozen=True):
     version: str
     number: int
 
+    def named_application(self) -> str:
+        """The owner of the file. Its operators could also read it by mounting it in one of their containers."""
+        return self.version.partition("/")[0]
+
 
 class LayerArguments(Arguments, frozen=True):
     """A piece of a blob of the image with this digest."""
@@ -225,7 +229,7 @@ INVENTORY = Verb("app.backup-inventory", InventoryArguments)
 CHANGES = Verb("app.backup-changes", AppArguments).answering(Changes)
 NOTE_HISTORY = Verb("app.backup-history", HistoryArguments)
 NOTE_RELEASE_BACKUP = Verb("app.backup-before-release", ReleaseBackupArguments)
-READ_FILE = Verb("app.backup-file", FileArguments)
+READ_FILE = Verb("app.backup-file", FileArguments).answering(bytes)
 READ_LAYER = Verb("app.backup-layer", LayerArguments)
 READ_SECRET = Verb("app.backup-secret", StoredSecretArguments)
 TAKE_MOMENT = Verb("app.backup-moment", TakeMomentArguments).answering(BackupMoment)

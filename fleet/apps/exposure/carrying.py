@@ -14,7 +14,7 @@ from ..closed_ports import ClosedPort
 from ..differences import service_of
 from ..records import Contents
 from ..replicas import instance_spec
-from . import closing, healing, omitting, routing, safe_ports
+from . import closing, healing, live_files, omitting, routing, safe_ports
 from .files import public_ports, publications, spelled
 from .transfer import Transfer
 
@@ -23,6 +23,7 @@ from .transfer import Transfer
 #: them have left is bound to an address.
 CARRIERS: dict[str, Callable[[Transfer], None]] = {
     Kind.HEALING: healing.carry,
+    Kind.LIVE_FILES: live_files.carry,
     Kind.OMISSION: omitting.carry,
     Kind.CLOSED_PORT: closing.carry,
     Kind.ROUTE: routing.carry,
