@@ -19,7 +19,7 @@ SEARCH_CHARS_MAX = 256
 class Arguments(Struct, frozen=True, omit_defaults=True):
     """Arguments of a command.
 
-    A client may be newer or older than this host: unknown arguments are ignored, and None stands for the default.
+    None stands for the default. A client's command that changes something is refused if it has an unknown argument.
     """
 
     #: Whether the command changes the template of an instance that is named.

@@ -37,6 +37,7 @@ from .command import Command
 from .commands.app.service_index import ServiceIndex
 from .fleet_mirror import MIRRORED, FleetMirror
 from .hold import HELD_VERBS, refuse_while_held
+from .unknown_arguments import refuse_unknown
 from .verb import unknown_verb
 from .verbs import blob
 from .write_rights import authorize
@@ -199,6 +200,8 @@ class Control(StoreClient):
         granted = with_clones(who.access, self.fleet)
         with _names_checked():
             rights.check(granted, command.verb, right, arguments, self.fleet.stored_units, self.fleet.states_of)
+        if definition.logs(arguments):  # It changes something.
+            refuse_unknown(command, definition.arguments, self.host.version)
         if command.verb in HELD_VERBS:
             await refuse_while_held(Call(self, self.host, self.fleet))
         if not definition.logs(arguments) or self._audit.covers(who, command, self.fleet.wall()):

@@ -71,7 +71,7 @@ def _deploy(stage, name):
         web: FILE.format(name=name, phantoms=ON_PHANTOMS, service="") + f"Port=http\nRoute={name}.test\n",
     }
     files = [{"name": unit, "content": text} for unit, text in texts.items()]
-    stage.fleet.do("app.deploy", name=name, files=files, replicas={web: 2}, no_block=True)
+    stage.fleet.do("app.deploy", name=name, files=files, replicas={web: 2})
 
 
 def _cost(stage, verb):
