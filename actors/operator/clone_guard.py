@@ -32,6 +32,7 @@ from fleet.records import (
     names_in,
 )
 from fleet.unitfile import names, secrets
+from fleet.unitfile.container import private_values
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import Failed
 
@@ -204,5 +205,6 @@ class _Check:
             secrets=tuple(sorted({*record.secrets, *secret_names})),
             tags=tuple(sorted({*record.tags, *tags})),
         )
-        if max(len(record.volumes), len(record.secrets), len(record.tags)) > OWNED_MAX:
+        of_values = sum(map(private_values.is_their_secret, record.secrets))  # They have a limit of their own.
+        if max(len(record.volumes), len(record.secrets) - of_values, of_values, len(record.tags)) > OWNED_MAX:
             raise Failed(f"clone_owned_max: a clone has at most {OWNED_MAX} volumes, secrets and image tags each")

@@ -10,9 +10,12 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from fleet.apps.differences import service_of
+from fleet.apps.project import scoped
 from fleet.apps.records import set_of
 from fleet.records import Access, Role, StateRecord
 from fleet.unitfile import instances, names, parser, protected, readings, syntax
+from fleet.unitfile.container import private_values
 from fleet.unitfile.container.powers import way_to_machine
 from fleet.unitfile.container.service import machine_commands
 from fleet.unitfile.dialect import Dialect, dialect_of, marked, unmarked
@@ -279,13 +282,22 @@ def _check_settings(unit: str, old: list[syntax.Setting], new: list[syntax.Setti
     is_container = any(setting.section == "Container" for setting in old)
     open_keys = _CONTAINER_KEYS if is_container else _PROCESS_KEYS
     exempt = open_keys | _VERSION_KEYS
-    kept, given = (
-        [(s.section, s.key, s.value) for s in settings if (s.section, s.key) not in exempt] for settings in (old, new)
-    )
+    own_values = ("Container", "Secret", _own_private_values(unit, old))
+    lines = ([(s.section, s.key, s.value) for s in settings] for settings in (old, new))
+    kept, given = ([line for line in own if line[:2] not in exempt and line != own_values] for own in lines)
     if kept != given:
         section, key, _ = min({*kept} ^ {*given} or given)
         accepted = ", ".join(sorted(f"{key}=" for _, key in open_keys))
         raise Forbidden(f"{unit}: only administrators can change {key}= in [{section}]; an operator changes {accepted}")
+
+
+def _own_private_values(unit: str, stored: list[syntax.Setting]) -> str | None:
+    """Return the ``Secret=`` with the private values of a service's variables, which counts as ``Environment=``."""
+    applications = [one.value for one in stored if (one.section, one.key) == ("X-Argosy", "Application")]
+    if not applications:
+        return None
+    secret = private_values.secret_name(service_of(applications[-1], unit))
+    return private_values.setting(scoped(applications[-1], secret))
 
 
 def _check_session(unit: str, known: StoredUnits, states: Mapping[str, StateRecord]) -> None:

@@ -13,6 +13,8 @@ import yaml
 
 from fleet.compose.model import EXTENSION
 
+from ._written_services import listed, merged
+
 
 def written_keys(files: Iterable[Path]) -> dict[str, list[str]]:
     """Return each service's entries in the order of the files. This follows neither ``include`` nor ``extends``."""
@@ -20,21 +22,7 @@ def written_keys(files: Iterable[Path]) -> dict[str, list[str]]:
     for file in files:
         with suppress(OSError, yaml.YAMLError, RecursionError):
             document = yaml.load(file.read_bytes(), yaml.BaseLoader)  # noqa: S506 - it builds no objects
-            for name, service in _merged(_merged(document).get("services")).items():
-                keys = _merged(_merged(service).get(EXTENSION)).get("keys")
-                found.setdefault(name, []).extend(key for key in _listed(keys) if isinstance(key, str))
+            for name, service in merged(merged(document).get("services")).items():
+                keys = merged(merged(service).get(EXTENSION)).get("keys")
+                found.setdefault(name, []).extend(key for key in listed(keys) if isinstance(key, str))
     return found
-
-
-def _merged(value: object) -> dict[str, object]:
-    """Return a mapping with what its merge key ``<<`` adds. Any other value counts as an empty mapping."""
-    if not isinstance(value, dict):
-        return {}
-    found = dict(value)
-    for base in _listed(found.pop("<<", None)):
-        found = _merged(base) | found
-    return found
-
-
-def _listed(value: object) -> list[object]:
-    return value if isinstance(value, list) else [value]

@@ -37,10 +37,11 @@ from ._client_proxies import proxy_warnings
 from ._process_groups import ProcessGroups
 from ._stated_name import differs_from_folder, stated_name
 from ._written_keys import written_keys
-from .compose_includes import Key, included_values
+from ._written_services import written_services
+from .compose_includes import Interpolate, Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
-from .invocations import OVERRIDES, invocation_of
+from .invocations import OVERRIDES, has_files_in_variable, invocation_of
 
 #: The files that Compose looks for in a folder, in its order of preference.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -248,8 +249,8 @@ def read_translator(
     services = document.services
     mounts = [(key, mount) for key, service in services.items() for mount in service.volumes]
     own_env_files = [*env_files] or [path for path in [directory / ".env"] if presence.is_file(path)]
-    unset_variables = _unset_variables(document, variables)
     inactive_services = _inactive_services(program, options, document) if {*reading.profiles} - {*profiles} else {}
+    interpolate = _interpolator(compose, file, own_env_files)
     source = Source(
         file=str(file),
         directory=_path_text(directory),
@@ -268,10 +269,11 @@ def read_translator(
         removed_choices=changes.removed,
         author=(os.getuid(), os.getgid()),
         written=msgspec.json.decode(to_json(reading.written)) if b"x-argosy" in reading.written.lower() else None,
-        included_values=_values_from_includes(compose, named_files or [file], own_env_files, unset_variables),
+        included_values=included_values(named_files or [file], _unset_variables(document, variables), interpolate),
         inactive_services=inactive_services,
         ended_profiles=changes.ended_profiles,
         uninterpolated_keys=_uninterpolated_keys(program, options, document, named_files),
+        written_services=written_services(named_files or _default_files(program, file, own_env_files), interpolate),
     )
     own_digest = digest([read_file.read_bytes() for read_file in named_files or [file] if presence.is_file(read_file)])
     invocation = invocation_of(
@@ -443,22 +445,30 @@ def _unset_variables(document: _Document, variables: Mapping[str, str]) -> dict[
     }
 
 
-def _values_from_includes(
-    compose: list[str], files: Sequence[Path], own_env_files: Sequence[Path], wanted: Mapping[Key, str]
-) -> dict[Key, str]:
-    """Look up the ``wanted`` variables of secrets and configs in the projects that this one includes.
+def _default_files(program: _Program, file: Path, own_env_files: Sequence[Path]) -> list[Path]:
+    """Return the files that Compose reads if none is named."""
+    if has_files_in_variable(own_env_files):
+        chosen = _environment(program, ["COMPOSE_FILE", "COMPOSE_PATH_SEPARATOR"])
+        if listed := chosen["COMPOSE_FILE"]:
+            return [program.directory / name for name in listed.split(chosen["COMPOSE_PATH_SEPARATOR"] or os.pathsep)]
+    overrides = [path for name in OVERRIDES if presence.exists(path := file.parent / name)]
+    return [file, *overrides[:1]]
+
+
+def _interpolator(compose: list[str], file: Path, own_env_files: Sequence[Path]) -> Interpolate:
+    """Return a function that replaces variables as Compose does in a project, or in one that it includes.
 
     The variables of the including project take precedence.
     """
 
     def interpolate(env_files: Sequence[Path], texts: Sequence[str]) -> list[str]:
         command = [*compose, *(f"--env-file={path.resolve()}" for path in (*env_files, *own_env_files))]
-        program = _Program(command, files[0].parent.resolve(), str(files[0]))
+        program = _Program(command, file.parent.resolve(), str(file))
         environment = {f"VALUE_{number}": text for number, text in enumerate(texts)}
         values = _environment(program, environment)
         return [values[name] or "" for name in environment]
 
-    return included_values(files, wanted, interpolate) if wanted else {}
+    return interpolate
 
 
 def _inactive_services(program: _Program, options: list[str], active: _Document) -> dict[str, list[str]] | None:

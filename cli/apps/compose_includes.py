@@ -39,7 +39,7 @@ class _File(msgspec.Struct):
 def included_values(files: Sequence[Path], wanted: Mapping[Key, str], interpolate: Interpolate) -> dict[Key, str]:
     """The values of those ``wanted`` variables that the project which declares the secret or config sets."""
     found: dict[Key, str] = {}
-    for file, env_files in _included(files, interpolate):
+    for _, file, env_files in _included(files, interpolate) if wanted else ():
         declared = {("secrets", key) for key in file.secrets} | {("configs", key) for key in file.configs}
         keys = sorted(declared.intersection(wanted).difference(found))
         # The first character tells an empty variable from one that is not set.
@@ -49,8 +49,13 @@ def included_values(files: Sequence[Path], wanted: Mapping[Key, str], interpolat
     return found
 
 
-def _included(files: Sequence[Path], interpolate: Interpolate) -> Iterator[tuple[_File, list[Path]]]:
-    """The files of all included projects, each with the environment files that apply to it."""
+def included_files(files: Sequence[Path], interpolate: Interpolate) -> list[Path]:
+    """The paths of the files of all included projects."""
+    return [path for path, _, _ in _included(files, interpolate)]
+
+
+def _included(files: Sequence[Path], interpolate: Interpolate) -> Iterator[tuple[Path, _File, list[Path]]]:
+    """The files of all included projects, each with its path and the environment files that apply to it."""
     projects = [([_read(file) for file in files], files[0].parent, list[Path]())]
     for project, directory, outer_env_files in projects:  # it grows
         for entry in (entry for file in project for entry in file.include):
@@ -67,7 +72,7 @@ def _included(files: Sequence[Path], interpolate: Interpolate) -> Iterator[tuple
                 file for file in env_files or [own_directory / ".env"] if presence.is_file(file)
             ] + outer_env_files
             projects.append(([_read(path) for path in paths], own_directory, env_files))
-            yield from ((file, env_files) for file in projects[-1][0])
+            yield from ((path, file, env_files) for path, file in zip(paths, projects[-1][0], strict=True))
 
 
 def _listed(value: str | list[str]) -> list[str]:

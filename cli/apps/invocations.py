@@ -40,7 +40,7 @@ def invocation_of(
     folder = main.parent.resolve()
     if any(map(os.environ.get, _OPTION_VARIABLES)):
         return None
-    if not files and _has_files_in_variable(env_files or [folder / ".env"]):
+    if not files and has_files_in_variable(env_files or [folder / ".env"]):
         return None
 
     def relative(paths: Sequence[Path]) -> tuple[str, ...]:
@@ -64,6 +64,7 @@ def invocation_of(
         return None
 
 
-def _has_files_in_variable(env_files: Sequence[Path]) -> bool:
+def has_files_in_variable(env_files: Sequence[Path]) -> bool:
+    """Return whether ``COMPOSE_FILE`` may choose the files of a project with these environment files."""
     texts = (path.read_bytes() for path in env_files if presence.is_file(path))
     return bool(os.environ.get("COMPOSE_FILE")) or any(map(_CHOOSES_FILES.search, texts))

@@ -16,9 +16,12 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps.choices import Changes, Kind
 from fleet.apps.deployed import FIRST_TRANSLATION
+from fleet.apps.harms import unset_use
+from fleet.apps.harms.evidence import Evidence
 from fleet.apps.notes import digests_of
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Provenance, Reading
+from fleet.unitfile.container.private_values import is_their_secret
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import VERSION, is_older, sort_key
@@ -32,6 +35,7 @@ from ..machine_versions import machine_versions
 from ..session import USAGE, ClientSession, die, warn
 from ..units.origins import commit_of
 from . import edits
+from ._image_users import image_uids
 from ._mount_owners import set_owners
 from .compose import Translator, compose_file, read_translator
 from .consent import Consent
@@ -233,6 +237,7 @@ def prepare_release(
         if not is_first:
             files, data_notes = keep_volumes(session, files, project.name, sources)
         files, handovers, owner_notes = set_owners(session, project, files, sources)
+        uids = image_uids(session, project, files, sources)
     data_notes += owner_notes
     imports = imports_of(project, files)
     # The notes about edits are left out of this, because they are news even if they read as before.
@@ -241,6 +246,7 @@ def prepare_release(
     data_notes += edits.notes(session, project.name, synced)
     data_notes += edits.written_notes(session, project.name, files)
     secret_values = {scoped(project.name, name): value for name, value in project.secrets.items()}
+    private_values = {name: value for name, value in secret_values.items() if is_their_secret(name)}
     checkout = checkout_of(project)
     search = msgspec.structs.replace(search_of(project, imports, adopt), is_preview=dry_run)
 
@@ -258,7 +264,10 @@ def prepare_release(
             checkout=checkout,
             reading=project.reading,
             dropped_choices=project.dropped_choices,
-            provenance=Provenance(commit, digests_of(lasting), project.invocation),
+            provenance=Provenance(
+                commit, digests_of(lasting), project.invocation, unset=unset_use.to_record(project.unset)
+            ),
+            evidence=Evidence(unset=project.unset, image_uids=uids, private_values=private_values if is_plan else {}),
             accepted=tuple(consent.accepted),
             kept=project.kept,
         )

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from ..images import names as image_names
 from ..unitfile import quoting, syntax
 from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
+from ..unitfile.container import private_values
 from ..unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from ..wording import first_of
 
@@ -109,9 +110,13 @@ _NAMES_MAX = 5
 
 
 class Version:
-    """One version of a unit file, by the keys of its author."""
+    """One version of a unit file, by the keys of its author.
 
-    def __init__(self, application: str, text: str, is_compose: bool) -> None:
+    ``has_private_values`` tells that the text shows a change of each private value, so that their secret adds nothing.
+    """
+
+    def __init__(self, application: str, text: str, is_compose: bool, has_private_values: bool = False) -> None:
+        self._has_private_values = has_private_values
         self._application = application
         self._is_compose = is_compose
         #: The image as it was written, and as the release has pinned it.
@@ -163,6 +168,8 @@ class Version:
         """Record a secret.  One that holds a password from a Compose file's ``environment`` counts as its variable."""
         secret, *options = value.strip('"').split(",")
         self._unclaimed.pop(secret, None)
+        if self._has_private_values and private_values.is_their_secret(secret):
+            return
         content = f"{value} {self._secret_versions.get(secret)}"
         if self._is_compose and "type=env" in options:
             self._add("environment", options[-1].removeprefix("target="), content)

@@ -13,6 +13,7 @@ from msgspec import Struct
 from ..unitfile.container.private_keys import Access
 from .choices import ChoiceKey
 from .data_search import Search
+from .harms.unset_use import UnsetUse
 from .invocation import Invocation
 from .records import Reading
 
@@ -113,6 +114,8 @@ class Project(Struct, frozen=True):
     writable_paths: list[WritablePath] = []
     #: The name that its files or variables state, whatever ``--name`` says.
     stated_name: str = ""
+    #: Where unset variables have left gaps in its Compose file.
+    unset: tuple[UnsetUse, ...] = ()
     #: The live unit files that stay as they are, because the profiles of their services are not enabled.
     kept: tuple[str, ...] = ()
 

@@ -25,6 +25,8 @@ KEEP_MIN = 2
 KEEP_MAX = 30
 #: The most unit files of an application, their bytes, and the units that they make.
 PARTS_MAX = 500
+#: The most characters of the names of unset variables that a release stores.
+UNSET_CHARS_MAX = 1000
 RELEASE_BYTES_MAX = 2 * 1024 * 1024
 UNITS_MAX = 2_000
 #: How ``Release.failure`` ends if the rollback is incomplete.
@@ -148,6 +150,8 @@ class Provenance(Record, frozen=True, omit_defaults=True):
     invocation: Invocation | None = None
     #: As in :class:`Checkout`, which a rollback does not put back.
     stated_name: Annotated[str, Meta(max_length=64)] | None = None
+    #: The names of the variables that were not set, separated by spaces.
+    unset: Annotated[str, Meta(max_length=UNSET_CHARS_MAX)] = ""
 
 
 class PathConversion(Record, frozen=True):

@@ -15,7 +15,16 @@ _DOLLAR = "\1"
 
 
 def widenings(written: Sequence[str], resolved: Sequence[str]) -> Iterator[str]:
-    """Yield a warning for each widened entry, given the entries before and after Compose has replaced the variables.
+    """Yield a warning for each widened entry.  The arguments are those of :func:`widened_entries`."""
+    for before, after in widened_entries(written, resolved):
+        yield (
+            f"an unset or empty variable has widened '{before}' to '{after}'; set the variable, "
+            "and write it as ${NAME:?} to make it required"
+        )
+
+
+def widened_entries(written: Sequence[str], resolved: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield both forms of each widened entry, given the entries before and after Compose has replaced the variables.
 
     The lists are aligned at their ends, because a later file either adds to the entries or replaces them.
     """
@@ -23,10 +32,7 @@ def widenings(written: Sequence[str], resolved: Sequence[str]) -> Iterator[str]:
     for before, after in zip(written[len(written) - count :], resolved[len(resolved) - count :], strict=True):
         pairs = zip(_with_gaps(before).split(","), after.split(","), strict=False)
         if any(_is_widened(pattern.split(), entry.split()) for pattern, entry in pairs):
-            yield (
-                f"an unset or empty variable has widened '{before}' to '{after}'; set the variable, "
-                "and write it as ${NAME:?} to make it required"
-            )
+            yield before, after
 
 
 def _with_gaps(entry: str) -> str:

@@ -24,7 +24,7 @@ def translate(context: Context, unit: Unit, hider: Hider, is_awaited: bool) -> N
         lines: list[str] = []
         for hook in hooks:
             variables = {name: value for name, value in hook.environment.items() if value is not None}
-            environment = {name: hider.value(origin, name, value) for name, value in variables.items()}
+            environment = {name: hider.hook_variable(origin, name, value) for name, value in variables.items()}
             command = tuple(hider.command(origin, hook.command))
             translated = ContainerHook(command, hook.user, hook.working_dir, environment, hook.privileged)
             line = json.dumps(msgspec.to_builtins(translated))

@@ -1,4 +1,4 @@
-"""Keeps a project's private keys private in its containers, without taking them from the services that read them.
+"""Keeps a project's keys and secrets private in its containers, without taking them from the services that read them.
 
 An owner that somebody has chosen with ``chown`` is kept.  The owner of a checkout is an accident, so such a key goes to
 the service's user (docs/decisions/compose.md#private-keys-stay-private-and-readable).
@@ -22,6 +22,7 @@ from .model import Service
 from .source import Access, Kind
 
 _SINCE = "0.8.0"
+_SECRETS_SINCE = "0.12.0"
 _KEY = "PrivateKey"
 _NAME = re.compile(r"(?i).*(keyfile|[._-]key|\.(p12|pfx|pk8|jks|keystore|keytab)|erlang[._-]cookie|pgpass)")
 _CONTENT = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY")
@@ -41,6 +42,8 @@ _READERS = {
     "rabbitmq": "rabbitmq",
     "eclipse-mosquitto": "mosquitto",
 }
+#: These read their keys as root, but other files in workers that run as another user.
+_WITH_WORKERS = ("nginx", "httpd", "haproxy")
 
 
 def protect(context: Context, unit: Unit, origin: str, path: str, target: str, is_writable: bool = False) -> None:
@@ -50,10 +53,11 @@ def protect(context: Context, unit: Unit, origin: str, path: str, target: str, i
     others = []
     for file, access in _private_entries(context, path):
         inside = posixpath.normpath(posixpath.join(target, posixpath.relpath(file, path)))
-        if not _is_key(context, file, inside):
-            others.append(file)
-            continue
         mode = f"{access.mode & 0o777:04o}"
+        if not _is_key(context, file, inside):
+            if origin != "secrets" or not _protect_secret(context, unit, inside, mode):
+                others.append(file)
+            continue
         if _is_chosen(context, access):
             advice = _add(context, unit, origin, PrivateKey(inside, mode, access.uid, access.gid, reader))
         elif is_writable:
@@ -68,7 +72,23 @@ def protect(context: Context, unit: Unit, origin: str, path: str, target: str, i
         unit.text.warn(origin, f"all users of the container can read the key {_listed(context, files)}{advice}")
     if others:
         remedy = "to restrict a file, grant it under 'secrets' with 'uid' and 'mode'"
+        if origin == "secrets":
+            remedy = "if the image sets no USER, restrict it with 'user', or grant it with 'uid' and 'mode'"
         unit.text.note(origin, f"all users of the container can read the private {_listed(context, others)}; {remedy}")
+
+
+def _protect_secret(context: Context, unit: Unit, target: str, mode: str) -> bool:
+    """Keep the mode of a secret that is no key, and return whether it certainly has effect.
+
+    If the service's user is not known here, the machine still protects the file for an image that sets ``USER``.
+    """
+    if not context.source.is_since(_SECRETS_SINCE):
+        return False
+    reader = _reader_of(unit.service)
+    if reader == _ROOT and _image_name(unit.service) in _WITH_WORKERS:
+        reader = ""
+    obstacle = _add(context, unit, "secrets", PrivateKey(target, mode, reader=reader, fallback="all"))
+    return bool(reader) and not obstacle
 
 
 def keep_readable(context: Context, unit: Unit, origin: str, target: str) -> None:
@@ -133,13 +153,17 @@ def _reader_of(service: Service) -> str:
         return service.user
     if not keeps_capability("SETUID", service.cap_add, service.cap_drop) and not service.privileged:
         return _ROOT
-    known = _READERS.get(posixpath.basename(names.split(service.image)[0]), "") if service.image else ""
+    known = _READERS.get(_image_name(service), "")
     if known and (known != _ROOT or not service.environment.get("PUID")):
         return known
     uid = service.environment.get("PUID") or ""  # Many images change to this user.
     if uid.isdecimal():
         return uid
     return _ROOT if service.user else ""
+
+
+def _image_name(service: Service) -> str:
+    return posixpath.basename(names.split(service.image)[0]) if service.image else ""
 
 
 def _private_entries(context: Context, path: str) -> Iterator[tuple[str, Access]]:

@@ -1,24 +1,31 @@
-"""What a container's process is given: its command, variables and labels, with their passwords as secrets."""
+"""What a container's process is given: its command, variables and labels, with what is private as secrets."""
 
 from __future__ import annotations
 
 from ..unitfile.container.inline_secrets import placeholder
 from ..unitfile.variables import NAME
+from ..wording import first_of
 from .context import Context, Unit
 from .passwords import Passwords, Span, is_password
+from .private_variables import PrivateSecret, PrivateVariables
 
 _LOG_DRIVERS = ("", "json-file", "local", "journald", "none")
+#: The most private variables that a note names.
+_NAMED_MAX = 20
 
 
 class Hider:
-    """Moves the passwords of one service into secrets."""
+    """Moves the passwords and the private values of one service into secrets."""
 
-    def __init__(self, context: Context, unit: Unit, passwords: Passwords) -> None:
+    def __init__(self, context: Context, unit: Unit, passwords: Passwords, private: PrivateVariables) -> None:
         self._context = context
         self._unit = unit
         self._passwords = passwords
         self._targets: dict[str, str] = {}  # by password
         self._variables: list[str] = []
+        self._private = private
+        self._private_secret = PrivateSecret(context, unit)
+        self._private_variables: list[str] = []
 
     def command(self, origin: str, words: list[str]) -> list[str]:
         """The words of a command, with placeholders for passwords."""
@@ -34,10 +41,20 @@ class Hider:
         spans = [(0, len(value))] if is_password(name, value) else self._passwords.spans(value)
         return self._hidden(origin, value, spans)
 
+    def hook_variable(self, origin: str, name: str, value: str) -> str:
+        """The value of a variable of a hook, or a placeholder if it is private."""
+        is_recognized = is_password(name, value) or self._passwords.spans(value)
+        if value and not is_recognized and self._private.is_from_outside(self._unit.name, value):
+            return self._private_secret.placeholder_of(name, value)
+        return self.value(origin, name, value)
+
     def add_variable(self, name: str, value: str) -> None:
         """Add a variable to the unit; one with a password anywhere in it becomes a secret as a whole."""
         text = self._unit.text
         if not is_password(name, value) and not self._passwords.spans(value):
+            if self._private.has(self._unit.name, name):
+                self._private_variables.append(name)
+                value = self._private_secret.hidden(name, value)
             text.add_words("environment", "Environment", [f"{name}={value}"])
             return
         self._variables.append(name)
@@ -46,8 +63,12 @@ class Hider:
         else:
             text.add_words("environment", "Environment", [f"{name}={self._inline('environment', name, value)}"])
 
-    def explain(self) -> None:
-        """Say which variables became secrets."""
+    def finish(self) -> None:
+        """Store the private values, and say which variables became secrets."""
+        self._private_secret.write()
+        if self._private_variables:
+            names = first_of(self._private_variables, _NAMED_MAX)
+            self._unit.text.note("environment", f"hidden from readers, because the file does not state them: {names}")
         if self._variables:
             self._unit.text.note("environment", f"stored as secrets: {', '.join(self._variables)}")
 
@@ -55,9 +76,20 @@ class Hider:
         pieces = []
         at = 0
         for start, end in spans:
-            pieces += [text[at:start], self._inline(origin, origin.partition(".")[0], text[start:end])]
+            password = self._inline(origin, origin.partition(".")[0], text[start:end])
+            pieces += [self._without_private_values(text[at:start]), password]
             at = end
             self._unit.text.note(origin, "a value that looks like a password is stored as a secret")
+        return "".join([*pieces, self._without_private_values(text[at:])])
+
+    def _without_private_values(self, text: str) -> str:
+        copies = self._private.copies_in(self._unit.name, text)
+        pieces = []
+        at = 0
+        for (start, end), name in sorted(copies, key=lambda copy: (copy[0][0], -copy[0][1])):
+            if start >= at:
+                pieces += [text[at:start], self._private_secret.placeholder_of(name, text[start:end])]
+                at = end
         return "".join([*pieces, text[at:]])
 
     def _inline(self, origin: str, name: str, value: str) -> str:
@@ -70,7 +102,7 @@ class Hider:
         return self._context.add_secret(self._unit, name, value)
 
 
-def translate(unit: Unit, hider: Hider) -> None:
+def translate(context: Context, unit: Unit, hider: Hider) -> None:
     """Add the keys about the process."""
     service = unit.service
     text = unit.text
@@ -84,14 +116,12 @@ def translate(unit: Unit, hider: Hider) -> None:
     for name, value in service.environment.items():
         if value is not None:
             hider.add_variable(name, value)
-    hider.explain()
     for name, value in service.labels.items():
         hider.add_label(name, value)
     for name, value in service.annotations.items():
         text.add_words("annotations", "Annotation", [f"{name}={value}"])
     text.add("working_dir", "WorkingDir", service.working_dir)
-    user = service.user.removesuffix(":")  # unset variables leave a part of ${UID}:${GID} empty
-    text.add("user", "User", f"0{user}" if user.startswith(":") else user)
+    _user(context, unit)
     text.add("group_add", "GroupAdd", *service.group_add)
     text.add_switch("init", "RunInit", service.init)
     text.add_switch("tty", "Tty", service.tty)
@@ -100,6 +130,16 @@ def translate(unit: Unit, hider: Hider) -> None:
         text.add("runtime", "Runtime", service.runtime)
         text.warn("runtime", f"the engine of the machine that runs the service must have {service.runtime}")
     _logging(unit)
+
+
+def _user(context: Context, unit: Unit) -> None:
+    """Unset variables leave parts of ``${UID}:${GID}`` empty.  Docker reads an empty user before a colon as root."""
+    user, colon, group = unit.service.user.partition(":")
+    if colon and not user and (group or context.source.is_since("0.12.0")):
+        user = "0"
+        why = f"'{unit.service.user}' names no user, so the service runs as root, as under Compose"
+        unit.text.warn("user", f"{why}; set its variables, or remove 'user' to use that of the image")
+    unit.text.add("user", "User", f"{user}:{group}" if group else user)
 
 
 def _logging(unit: Unit) -> None:

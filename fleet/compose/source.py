@@ -18,6 +18,7 @@ from ..version import VERSION, is_older
 from . import keys
 from .model import EXTENSION, Extension, Model, ProjectExtension, VolumeExtension
 from .report import Place, Report
+from .written import WrittenService
 
 #: The most services of a project.
 SERVICES_MAX = PARTS_MAX
@@ -111,6 +112,8 @@ class Source:
     drops_adopted_routes: bool = False
     #: by service, the entries of ``x-argosy.keys`` before their variables are replaced
     uninterpolated_keys: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    #: the services before their variables are replaced; None if ``config`` is as its author has written it
+    written_services: Mapping[str, WrittenService] | None = None
 
     def is_since(self, version: str) -> bool:
         """Whether the translation has the changes that this release has made to it."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from ..apps.project import Project, check_name, name_from, slug
 from ..unitfile import limits, parser, secrets
-from ..unitfile.container import companions
+from ..unitfile.container import companions, private_values
 from . import (
     _store_keys,
     confinement,
@@ -27,10 +27,12 @@ from . import (
     schedules,
     source,
     swarm,
+    unset_variables,
 )
 from .context import COMPLETED, HEALTHY, Context, Names, Unit
 from .networking import Networks
 from .passwords import Passwords
+from .private_variables import PrivateVariables
 from .report import Report
 from .source import Source
 from .storage import Storage
@@ -57,6 +59,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     omissions.scale_to_zero(context)
     _add_units(context)
     omissions.record(context)
+    private = PrivateVariables(context)
     reading = swarm.apply(context)
     granted = contents.load(context)
     secret_values = (
@@ -69,9 +72,9 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     storage = Storage(context, passwords)
     awaited = _depended_on(context, HEALTHY)
     for unit in context.units.values():
-        hider = process.Hider(context, unit, passwords)
+        hider = process.Hider(context, unit, passwords, private)
         images.translate(context, unit, passwords)
-        process.translate(unit, hider)
+        process.translate(context, unit, hider)
         networks.translate(unit)
         storage.translate(unit)
         dumps.translate(context, unit, passwords)
@@ -79,6 +82,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         private_keys.write(context, unit)
         lifecycle.translate(context, unit, hider, awaited)
         hooks.translate(context, unit, hider, unit.name in awaited)
+        hider.finish()
         schedules.translate(context, unit)
         _store_keys.translate(context, unit)
         confinement.translate(context, unit)
@@ -92,10 +96,9 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     if len(context.units) + extra_units > source.SERVICES_MAX:
         counted = "schedules and shared networks count too"
         report.refuse(("services",), f"services_max: a project has at most {source.SERVICES_MAX} services; {counted}")
-    if len(context.secrets) > secrets.SECRETS_MAX:
-        report.refuse(
-            ("services",), f"they need {len(context.secrets)} secrets; a project can have at most {secrets.SECRETS_MAX}"
-        )
+    needed = sum(not private_values.is_their_secret(secret) for secret in context.secrets)
+    if needed > secrets.SECRETS_MAX:
+        report.refuse(("services",), f"they need {needed} secrets; a project can have at most {secrets.SECRETS_MAX}")
     report.check()
     for unit in context.units.values():
         _verify(context, unit.file, unit.text)
@@ -120,6 +123,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         cluster=context.model.extension.cluster,
         dropped_choices=tuple(context.dropped_choices),
         shared_networks=tuple(networks.shared.values()),
+        unset=unset_variables.uses_in(context),
         kept=tuple(kept),
     )
 

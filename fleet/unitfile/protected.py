@@ -10,6 +10,7 @@ from dataclasses import fields, replace
 
 import msgspec
 
+from .container import private_values
 from .container.section import ContainerSpec
 from .files import SYNCED
 from .spec import UnitSpec
@@ -18,7 +19,8 @@ from .spec import UnitSpec
 _COMMANDS = "exec_condition exec_start_pre exec_start exec_start_post exec_reload exec_stop exec_stop_post"
 _OPEN_OF_PROCESS = frozenset(f"description environment file_versions secret_versions {_COMMANDS}".split())
 _OPEN_OF_CONTAINER = frozenset(
-    f"container.{name}" for name in "image platform pull retry retry_delay exec environment passed_variables".split()
+    f"container.{name}"
+    for name in "image platform pull retry retry_delay exec environment passed_variables value_secrets".split()
 ) | {"description", "file_versions", "secret_versions"}
 #: What may differ between the dialects for the same lines, and gives a unit no access to anything.
 _HARMLESS = frozenset(
@@ -49,6 +51,8 @@ def _fields(spec: UnitSpec) -> dict[str, object]:
         found["container"] = True
         found["synced files of a read-only volume"] = _read_only_versions(spec, spec.container)
         found |= {f"container.{field.name}": getattr(spec.container, field.name) for field in fields(spec.container)}
+        # The private values are a part of the environment.  The comparison of the texts checks whose they are.
+        found["container.secrets"] = [one for one in spec.container.secrets if one.target != private_values.TARGET]
     return found
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import dataclass, field
 
 from brain.store import Item
 from fleet.backups.volume_backups import PASSWORD
@@ -12,6 +13,7 @@ from fleet.records import SECRETS, key_of, name_in
 from fleet.steering.records import SECRETS_PREFIX as STEERING_PREFIX
 from fleet.storage.cluster import CLIENT_KEY, SERVER_SEED
 from fleet.unitfile import secrets
+from fleet.unitfile.container import private_values
 from kernel._defects import report_if_defect
 from kernel.errors import BadRequest, code_of
 from kernel.ref import Ref
@@ -50,8 +52,21 @@ def counts_as_secret(name: str) -> bool:
     return not is_internal and not secrets.is_version(name)
 
 
+@dataclass(slots=True)
+class SecretCount:
+    """Secrets that share their limits."""
+
+    #: The names for which :func:`counts_as_secret` holds.
+    names: set[str] = field(default_factory=set)
+    #: The number of versions of each stored size.
+    version_sizes: Counter[int] = field(default_factory=Counter)
+
+
 class SecretCensus:
-    """Counts the mirrored secrets for their limits. It is an index for :meth:`FleetMirror.index`."""
+    """Counts the mirrored secrets for their limits. It is an index for :meth:`FleetMirror.index`.
+
+    The private values of Compose services are counted apart, so that they take no room from the secrets of users.
+    """
 
     def __init__(self, fleet: FleetMirror) -> None:
         self._fleet = fleet
@@ -59,28 +74,31 @@ class SecretCensus:
 
     def reset(self) -> None:
         """Count all secrets."""
-        #: The names for which :func:`counts_as_secret` holds.
-        self.names: set[str] = set()
-        #: The number of versions of each stored size.
-        self.version_sizes = Counter[int]()
+        self.ordinary = SecretCount()
+        self.of_private_values = SecretCount()
         self._size_of: dict[bytes, int] = {}
         for key in self._fleet.items(SECRETS):
             self.changed(SECRETS, key)
+
+    def count_for(self, name: str) -> SecretCount:
+        """Return the count that a secret or a version belongs to."""
+        return self.of_private_values if private_values.is_their_secret(name) else self.ordinary
 
     def changed(self, prefix: bytes, key: bytes) -> None:
         """Count a secret that was written or deleted."""
         if prefix != SECRETS:
             return
         name = name_in(SECRETS, key)
-        self.names.discard(name)
+        count = self.count_for(name)
+        count.names.discard(name)
         if key in self._size_of:
-            self.version_sizes -= Counter([self._size_of.pop(key)])
+            count.version_sizes -= Counter([self._size_of.pop(key)])
         item = self._fleet.items(SECRETS).get(key)
         if item is not None and secrets.is_version(name):
             self._size_of[key] = len(item.value)
-            self.version_sizes[len(item.value)] += 1
+            count.version_sizes[len(item.value)] += 1
         elif item is not None and counts_as_secret(name):
-            self.names.add(name)
+            count.names.add(name)
 
 
 async def census_of(call: Call) -> SecretCensus:

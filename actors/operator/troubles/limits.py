@@ -57,7 +57,8 @@ async def _mirrored(prefix: bytes, call: Call) -> int:
 
 
 async def _secrets(call: Call) -> int:
-    return len(call.fleet.index(SecretCensus).names)
+    census = call.fleet.index(SecretCensus)
+    return max(len(census.ordinary.names), len(census.of_private_values.names))
 
 
 async def _images(call: Call) -> int:

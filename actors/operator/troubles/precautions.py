@@ -37,6 +37,7 @@ from ...stored_units import unit_record
 from .. import _start_order
 from .._start_order import Replacement
 from .._state.app_services import stored_specs
+from .._state.private_values import revealed, values_of
 from .._state.units import is_timer
 from .._state.volumes import is_replicated, own_storage
 from ..call import Call
@@ -94,7 +95,7 @@ async def survey(call: Call, application: str = "") -> Services:
         if is_of_clone or (application and not is_timer(unit) and owner != application):
             await pace.rows()
         elif (record := call.fleet.unit(unit)) is not None:
-            _read(call.fleet, found, unit, record)
+            await _read(call, found, unit, record)
             await pace.spend(len(record.content))
     return found
 
@@ -116,7 +117,8 @@ async def _candidates(call: Call) -> tuple[list[str], list[str], list[str]]:
     return timers, list(services.values()), of_backups
 
 
-def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) -> None:
+async def _read(call: Call, found: Services, unit: str, record: UnitRecord) -> None:
+    fleet = call.fleet
     try:
         if is_timer(unit):
             service = parser.load_timer(unit, record.content).unit
@@ -138,7 +140,9 @@ def _read(fleet: FleetMirror, found: Services, unit: str, record: UnitRecord) ->
     if _could_start_first(fleet, unit, spec, record):
         found.stopping_first.add(spec.application)
     if spec.container is not None:
-        _read_container(found, family(unit), spec, spec.container)
+        # Private variables may tell a server how much memory to use.
+        complete = revealed(spec, await values_of(call, spec)) if spec.container.memory else spec
+        _read_container(found, family(unit), spec, complete.container or spec.container)
     if (
         spec.type == "oneshot"
         or spec.is_checked

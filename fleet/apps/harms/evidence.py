@@ -4,6 +4,14 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from .unset_use import UnsetUse
+
 
 class Evidence(Struct, frozen=True, omit_defaults=True):
     """Facts from the workstation. A release that is derived from the live one, such as an update, has none."""
+
+    unset: tuple[UnsetUse, ...] = ()
+    #: By service whose ``user`` is empty, the id of its image's own user.
+    image_uids: dict[str, int] = {}
+    #: Only for a plan, which stores nothing: the secrets with the private values of the services, by name.
+    private_values: dict[str, bytes] = {}

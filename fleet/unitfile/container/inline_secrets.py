@@ -1,6 +1,8 @@
 """``Secret=NAME,type=inline,target=WORD``: the secret's value stands in for ``{{WORD}}`` in a container's settings.
 
-It is put in when the container is created, after all quotes and variables are read, so no value needs escaping and
+With ``type=values``, the secret is a JSON object, and each member stands in for ``{{WORD.KEY}}``.
+
+A value is put in when the container is created, after all quotes and variables are read, so none needs escaping and
 none can change another setting.  Pure.
 """
 
@@ -12,10 +14,11 @@ from dataclasses import replace
 from typing import Any
 
 from .. import secrets
+from . import private_values
 from .section import ContainerSpec
 from .variables import EXPANDED_CHARS_MAX
 
-_PLACEHOLDER = re.compile(r"\{\{(\w+)\}\}")
+_PLACEHOLDER = re.compile(r"\{\{(\w+(?:\.\w+)?)\}\}")
 
 
 def placeholder(target: str) -> str:
@@ -29,12 +32,12 @@ def others(spec: ContainerSpec) -> list[secrets.Secret]:
 
 
 def _is_inline(spec: ContainerSpec, secret: secrets.Secret) -> bool:
-    return secret.is_variable and secret.target in spec.inline_secrets
+    return secret.is_variable and secret.target in spec.inline_secrets | spec.value_secrets
 
 
 def filled(create: dict[str, Any], spec: ContainerSpec, kept: Mapping[str, bytes]) -> dict[str, Any]:
     """The request that creates a container, with the values of these secrets; raises ``ValueError``."""
-    if not spec.inline_secrets:
+    if not spec.inline_secrets and not spec.value_secrets:
         return create
     fill = filler(spec, kept)
     out = create | {key: fill(create[key]) for key in ("Cmd", "Entrypoint", "Env") if key in create}
@@ -47,7 +50,12 @@ def filled(create: dict[str, Any], spec: ContainerSpec, kept: Mapping[str, bytes
 def filler(spec: ContainerSpec, kept: Mapping[str, bytes]) -> Callable[[Iterable[str]], list[str]]:
     """A function that puts the values of these secrets into words.  Both raise ``ValueError``."""
     wanted = [replace(secret, is_variable=False) for secret in spec.secrets if _is_inline(spec, secret)]
-    texts = {secret.target: _text(secret, value) for secret, value in secrets.resolve(wanted, kept)[1]}
+    texts: dict[str, str] = {}
+    for secret, value in secrets.resolve(wanted, kept)[1]:
+        if secret.target in spec.value_secrets:
+            texts |= {f"{secret.target}.{key}": text for key, text in private_values.load(secret.name, value).items()}
+        else:
+            texts[secret.target] = _text(secret, value)
     added = 0
 
     def value_of(match: re.Match[str]) -> str:

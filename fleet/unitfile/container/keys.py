@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .. import secrets, syntax
+from ..since import since
 from . import devices, engine_keys, mounts, networks, values
 from .section import ContainerSpec, DeviceRequest
 from .values import absolute, boolean, finite, matching
@@ -178,7 +179,10 @@ def _secret(value: str) -> list[secrets.Secret]:
 
 def _take_secret(spec: ContainerSpec, value: str) -> None:
     text, is_inline = re.subn(r",type=inline(?=,|$)", ",type=env", value)
+    text, has_values = re.subn(r",type=values(?=,|$)", ",type=env", text)
     spec.secrets += _secret(text)
+    if has_values:
+        spec.value_secrets.add(spec.secrets[-1].target)
     if is_inline:
         spec.inline_secrets.add(spec.secrets[-1].target)
 
@@ -290,7 +294,7 @@ KEYS: dict[str, Parser] = {
     "Annotation": _annotation,
     "RunInit": _parsed("run_init", boolean),
     "Volume": mounts.take_volume,
-    "Secret": _take_secret,
+    since("0.12.0", "Secret", lambda value: ",type=values" in value): _take_secret,
     "Mount": mounts.take_mount,
     "Tmpfs": mounts.take_tmpfs,
     "VolatileTmp": mounts.take_volatile_tmp,

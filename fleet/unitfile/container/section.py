@@ -157,6 +157,7 @@ class ContainerSpec:
     dns_search: list[str] = field(default_factory=list)
     secrets: list[Secret] = field(default_factory=list)
     inline_secrets: set[str] = field(default_factory=set)  # the targets of those with type=inline
+    value_secrets: set[str] = field(default_factory=set)  # and of those with type=values
     # limits and privileges
     memory: int = 0  # bytes; 0: no limit
     memory_and_swap: int = 0  # bytes; 0: twice the memory; from [Service]'s MemorySwapMax=

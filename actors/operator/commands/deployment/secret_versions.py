@@ -167,7 +167,7 @@ async def _has_value(call: Call, name: str, item: Item | None, value: bytes) -> 
 
 async def _check_room(call: Call, name: str, stored: _Stored, size: int) -> None:
     """Raise :class:`Failed` if another version would exceed the limit of its secret or of the cluster."""
-    sizes = (await census_of(call)).version_sizes
+    sizes = (await census_of(call)).count_for(name).version_sizes
     used = sum(count * max(length, _VERSION_BYTES_MIN) for length, count in sizes.items())
     remedy = f"those that no release names are removed within {GRACE_S / 60 + 1:.0f} minutes"
     if len(stored.versions) >= VERSIONS_MAX:

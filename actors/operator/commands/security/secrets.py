@@ -96,7 +96,7 @@ async def check_value(call: Call, name: str, value: bytes) -> None:
         raise BadRequest(
             f"secret_bytes_max: a secret must have 1 to {secrets.SECRET_BYTES_MAX} bytes, this one has {len(value)}"
         )
-    known = (await census_of(call)).names
+    known = (await census_of(call)).count_for(name).names
     if name not in known and len(known) >= SECRETS_LIMIT.most:
         raise Failed(f"secrets_max: the cluster already stores its limit of {SECRETS_LIMIT.most} secrets")
 
