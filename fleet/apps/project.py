@@ -15,6 +15,7 @@ from .choices import ChoiceKey
 from .data_search import Search
 from .harms.unset_use import UnsetUse
 from .invocation import Invocation
+from .local_mounts import LocalMount
 from .records import Reading
 
 #: Longest name of an application.  It is a label in the DNS, and a part of its units' names.
@@ -112,6 +113,7 @@ class Project(Struct, frozen=True):
     #: The live routes that it lacks because their labels cannot be translated.
     declined_routes: list[str] = []
     writable_paths: list[WritablePath] = []
+    local_mounts: list[LocalMount] = []
     #: The name that its files or variables state, whatever ``--name`` says.
     stated_name: str = ""
     #: Where unset variables have left gaps in its Compose file.

@@ -87,6 +87,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         _store_keys.translate(context, unit)
         confinement.translate(context, unit)
     healing.translate(context, reading.kind == kinds.STACK)
+    local_mounts = storage.local_mounts.finish()
     networks.forget_unused()
     if given.is_since("0.4.0"):
         images.tag_bases(context)
@@ -99,7 +100,8 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     needed = sum(not private_values.is_their_secret(secret) for secret in context.secrets)
     if needed > secrets.SECRETS_MAX:
         report.refuse(("services",), f"they need {needed} secrets; a project can have at most {secrets.SECRETS_MAX}")
-    report.check()
+    with storage.local_mounts.naming_missing_files():
+        report.check()
     for unit in context.units.values():
         _verify(context, unit.file, unit.text)
     for file in (file for file in context.companions if file.endswith(".pod")):
@@ -113,6 +115,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         secrets=context.secrets,
         imports=context.imports,
         writable_paths=list(context.writable_paths.values()),
+        local_mounts=local_mounts,
         notes=report.notes(),
         search=storage.search(),
         offered_routes=offered_routes,

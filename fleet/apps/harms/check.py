@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from . import open_database, other_project, root_user, unset_variable
+from . import local_files, open_database, other_project, root_user, unset_variable
 from .comparison import Comparison
 from .harm import Harm
 
 #: One module for each kind. Each has ``KIND``, and ``find``, which yields the harms of a comparison.
-_MODULES = [other_project, open_database, unset_variable, root_user]
+_MODULES = [local_files, other_project, open_database, unset_variable, root_user]
 KINDS: tuple[str, ...] = tuple(module.KIND for module in _MODULES)
 
 

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from ..local_mounts import LocalChanges
 from .unset_use import UnsetUse
 
 
 class Evidence(Struct, frozen=True, omit_defaults=True):
     """Facts from the workstation. A release that is derived from the live one, such as an update, has none."""
+
+    #: The changes in writable mounts that may be the data of a local run.
+    local_changes: tuple[LocalChanges, ...] = ()
 
     unset: tuple[UnsetUse, ...] = ()
     #: By service whose ``user`` is empty, the id of its image's own user.
