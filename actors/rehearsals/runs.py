@@ -179,6 +179,7 @@ async def _release(work: RunWork, candidate: Candidate, backup: str) -> None:
     arguments = replace(deployment_of(work.name, candidate), backed_up=backup, rehearsal=work.run.number)
     arguments = replace(arguments, maintenance=candidate.maintenance or work.run.maintenance)
     arguments = replace(arguments, ignore_obstacles=candidate.ignore_obstacles)
+    arguments = replace(arguments, no_backup=candidate.no_backup)
     await work.do(app_verbs.DEPLOY.of(arguments), object, tries=1)
     await work.actor.events_taken()
     if not work.release:

@@ -118,6 +118,7 @@ class DeployOptions(ReleaseOptions, frozen=True, kw_only=True):
 
     no_snapshot: bool = False
     backup: bool = False
+    no_backup: bool = False
     rehearse: bool = False
     maintenance: bool = False
     #: Each test is a service and a command.

@@ -64,6 +64,7 @@ def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[Depl
     release = replace(
         release,
         no_snapshot=options.no_snapshot,
+        no_backup=options.no_backup,
         is_clone=target.is_clone,
         maintenance=options.maintenance,
         ignore_obstacles=options.ignore_obstacles,

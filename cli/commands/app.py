@@ -10,9 +10,11 @@ import click
 from msgspec import to_builtins
 from msgspec.structs import replace
 
+from actors.operator.first_versions import why_off
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataRollbackArguments, ReleaseRow
 from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT
+from fleet.version import BACKS_UP_RELEASES
 
 from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
 from ..apps.options import ConvertOptions, DeployOptions, PlanOptions
@@ -202,9 +204,8 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
     help="Deploy to the preview of this name, a sealed clone that is created if necessary, and print its URL.",
 )
 @click.option("--no-snapshot", is_flag=True, help="Do not snapshot replicated volumes before deploying.")
-@click.option(
-    "--backup", is_flag=True, help="Run `argosy app backup` first, so that local volumes can be rolled back too."
-)
+@click.option("--backup", is_flag=True, help="Back the application up first in any case, and stop if that fails.")
+@click.option("--no-backup", is_flag=True, help="Do not back up local volumes before a job or a new image.")
 @click.option(
     "--rehearse", is_flag=True, help="First deploy to a sealed clone with the real data; stop unless it passes."
 )
@@ -238,6 +239,8 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
 
     if options.tests and not options.rehearse:
         die("--test needs --rehearse", USAGE)
+    if options.backup and options.no_backup:
+        die("--backup and --no-backup exclude each other", USAGE)
     session.waits_for_quorum = True
     preview = None
     if options.preview is not None:
@@ -251,7 +254,10 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
 
         plan = rehearsals.plan_of(session, release, options.backup)
     else:
-        if options.backup and (planned := session.fetch(app_verbs.PLAN.query_of(release))).changes:
+        if options.backup and not why_off([BACKS_UP_RELEASES], session.machines()):
+            release = replace(release, needs_backup=True)
+        elif options.backup and (planned := session.fetch(app_verbs.PLAN.query_of(release))).changes:
+            # A voter of the earlier version cannot let a release wait for its backup.
             from .backups.app import back_up_now
 
             release = replace(release, backed_up=back_up_now(session, release.name, planned.release))

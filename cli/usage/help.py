@@ -31,8 +31,8 @@ _PROJECT_SECTIONS = {
         "--route --no-route --omit --no-omit --heal --no-heal --close-port --no-close-port --adopt-routes"
     ),
     "Precautions": (
-        "--rehearse --test --backup --maintenance --no-snapshot --allow-incompatible-data --allow-shared-data "
-        "--ignore-obstacles --accept"
+        "--rehearse --test --backup --no-backup --maintenance --no-snapshot --allow-incompatible-data "
+        "--allow-shared-data --ignore-obstacles --accept"
     ),
     "Data from Docker Compose": "--adopt-path --adopt-from --adopt-project --adopt-again --no-adopt",
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from itertools import islice
 
 from ..storage.ledger import Ledger
@@ -19,6 +20,22 @@ NO_WAY_BACK = "the data cannot be rolled back"
 #: The most volumes that one line names, and that a suggested command leaves out.
 _NAMED_MAX = 5
 _LEFT_MAX = 10
+
+
+class Backup(Enum):
+    """What a release does about a backup of its application."""
+
+    #: The cluster makes one if the release may migrate a local volume.
+    AUTOMATIC = auto()
+    #: The cluster makes one in any case, and the release fails without it.
+    REQUIRED = auto()
+    #: The caller has named one.
+    MADE = auto()
+    #: The user wants none, or the release is a rollback or a restore.
+    DECLINED = auto()
+    NO_REPOSITORY = auto()
+    #: A voter has an earlier version, so only the client can make one.
+    NEEDS_UPGRADE = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,14 +62,36 @@ class Precautions:
             return both if self.changes_image else ()
         return self.replicated if ledger.snapshot_shortage([ledger.volumes[one] for one in both]) else both
 
+    def backs_up(self, backup: Backup, runs_job: bool) -> bool:
+        """Whether the cluster makes a backup before the release."""
+        return backup is Backup.REQUIRED or (backup is Backup.AUTOMATIC and self._may_migrate(runs_job))
+
+    def about_backup(self, name: str, number: int, backup: Backup, runs_job: bool) -> list[str]:
+        """The lines of the plan for an application that has a repository."""
+        undo = f"'{way_back.command(name, before=number)}' restores it"
+        if backup is Backup.REQUIRED:
+            return [f"note: the release first backs up {name}; {undo}"]
+        if backup is Backup.AUTOMATIC and self._may_migrate(runs_job):
+            return [f"note: the release {_cause(runs_job)}, so it first backs up {_listed(self.local)}; {undo}"]
+        if backup is Backup.NEEDS_UPGRADE and self._may_migrate(runs_job):
+            return [self._warning("until all voters are upgraded, only --backup makes a backup first")]
+        return []
+
+    def _may_migrate(self, runs_job: bool) -> bool:
+        return bool(self.local) and (runs_job or self.changes_image)
+
+    def _warning(self, remedy: str) -> str:
+        damage = f"if the release damages {_listed(self.local)}"
+        return f"warning: {NO_WAY_BACK} {damage}: a local volume has no snapshots; {remedy}"
+
     def lines(
         self, name: str, number: int, snapshots: Sequence[str], runs_job: bool, is_backed_up: bool, is_quiet: bool
     ) -> list[str]:
-        """The notes and warnings of the plan.  ``is_quiet``: it is a rollback or a restore, which makes no backup."""
+        """The notes and warnings of the plan.  Unless ``is_quiet``, they warn of the lack of a repository."""
         if not runs_job and not self.changes_image:
             return []
         found = []
-        cause = "runs a job" if runs_job else "changes an image"
+        cause = _cause(runs_job)
         if snapshots:
             how = f"'{way_back.command(name, () if is_backed_up else self.without_snapshot, number)}'"
             if self.is_first:
@@ -64,10 +103,8 @@ class Precautions:
                 f"note: the release {cause}, so it first takes a snapshot of {_listed(snapshots)}; {how} restores it"
             )
         if self.local and not is_backed_up and not is_quiet:
-            found.append(
-                f"warning: {NO_WAY_BACK} if the release damages {_listed(self.local)}: a local "
-                "volume has no snapshots; --backup makes a backup first"
-            )
+            setup = f"'argosy app backup {name} REPOSITORY'"
+            found.append(self._warning(f"after {setup}, each such release makes a backup first"))
         return found
 
 
@@ -89,6 +126,10 @@ def of_release(
         disposable=tuple(sorted(local & disposable)),
         is_first=not live,
     )
+
+
+def _cause(runs_job: bool) -> str:
+    return "runs a job" if runs_job else "changes an image"
 
 
 def _images(specs: Sequence[UnitSpec]) -> Mapping[str, str]:

@@ -37,8 +37,10 @@ def reason_to_give_up(pending: PendingBackup, run: Run | None, now: float) -> st
     waited_s = now - pending.since
     if run is not None and not run.is_launched:
         return "it was stopped"
-    if run is not None and (run.state.failed or run.has_ended):
-        return run.state.reason or "it ended without a backup"
+    if run is not None and run.state.failed:
+        return run.state.reason or "it has failed"
+    if run is not None and run.has_ended:
+        return "it ended without a backup"
     if waited_s > START_S and (run is None or not run.is_starting):
         return f"no machine was running it after {START_S / 60:g} minutes"
     if waited_s > WAIT_S and not pending.is_required:

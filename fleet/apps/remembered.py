@@ -11,7 +11,7 @@ from ..ingress.claims import claims_of
 from ..records import Record
 from . import choices, identity, maintenance, way_back
 from .choices import Choice, Kind
-from .records import AppRecord, Checkout, Contents, Window
+from .records import AppRecord, BackupSchedule, Checkout, Contents, Window
 
 #: :class:`Remembered` by application, until an administrator's next release of it is live.
 REMEMBERED = b"/_argosy/app-remembered/"
@@ -20,11 +20,12 @@ REMEMBERED_MAX = 1_000
 
 
 class Remembered(Record, frozen=True, omit_defaults=True):
-    """The last live release of an application, and the window with which its next one starts."""
+    """The last live release of an application, and the window and the backups with which its next one starts."""
 
     contents: Contents = Contents()
     checkout: Checkout | None = None
     window: Window | None = None
+    backups: BackupSchedule | None = None
     #: Whether the contents are those of a first release instead, and no release has been live.
     is_attempt: bool = False
 
@@ -48,11 +49,11 @@ class Remembered(Record, frozen=True, omit_defaults=True):
     @property
     def is_only_origin(self) -> bool:
         """Whether it only tells which project the application came from."""
-        return not self.contents.parts and self.window is None
+        return not self.contents.parts and self.window is None and self.backups is None
 
     def without_snapshots(self) -> Remembered:
-        """Return the record for another cluster."""
-        return replace(self, window=self.window and replace(self.window, copies={}))
+        """Return the record for another cluster, which has neither the volumes nor their snapshots."""
+        return replace(self, window=self.window and replace(self.window, copies={}), backups=None)
 
 
 class _Origin(Record, frozen=True):
@@ -75,7 +76,8 @@ def at_first_attempt(new: Contents, checkout: Checkout | None, earlier: Remember
     The release already has the choices that were remembered for its project, except those that its options removed.
     """
     earlier = earlier or Remembered()
-    attempt = Remembered(new, checkout, earlier.window, is_attempt=earlier.is_attempt or not earlier.contents.parts)
+    is_attempt = earlier.is_attempt or not earlier.contents.parts
+    attempt = Remembered(new, checkout, earlier.window, earlier.backups, is_attempt)
     if attempt.choices:
         return attempt
     is_same_project = identity.may_continue(checkout, earlier.checkout, new.parts, earlier.contents.parts)
@@ -92,6 +94,11 @@ def at_removal(record: AppRecord, live: Contents, earlier: Remembered | None) ->
     return Remembered(checkout=record.checkout) if record.checkout is not None else None
 
 
+def with_backups(kept: Remembered | None, backups: BackupSchedule | None) -> Remembered | None:
+    """Add the backups of an application whose volumes outlive it."""
+    return replace(kept or Remembered(), backups=backups) if backups is not None else kept
+
+
 def with_repository(kept: Remembered | None, repository: str) -> Remembered | None:
     """Note how the backup from before a failed migration is restored once the removal has ended the backups.
 
@@ -105,6 +112,7 @@ def with_repository(kept: Remembered | None, repository: str) -> Remembered | No
 def at_rebuild(record: AppRecord, live: Contents, earlier: Remembered | None) -> Remembered:
     """Return what an application of a lost cluster starts with in the new one."""
     found = Remembered(live, record.checkout, maintenance.inherited(record))
+    earlier = earlier and replace(earlier, backups=None)
     if earlier is None or earlier.is_only_origin or found.has_decisions:
         return found
     return replace(earlier, window=found.window)

@@ -14,7 +14,7 @@ from fleet.causes import Cause
 from fleet.figures.values import RequestFigures
 from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
-from fleet.version import KEEPS_SERVICES, Since
+from fleet.version import BACKS_UP_RELEASES, KEEPS_SERVICES, Since
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Deferred, Verb, optional
@@ -50,6 +50,10 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     provenance: Provenance | None = None
     #: The release stops a service even if that leaves data behind, or may be unable to start again.
     ignore_obstacles: bool = False
+    #: The cluster backs the application up first, whatever the release changes, and the release fails without that.
+    needs_backup: Annotated[bool, Since(BACKS_UP_RELEASES)] = False
+    #: The cluster makes no backup, even if the release may migrate a local volume.
+    no_backup: bool = False
     #: The harms that the user accepts for this deployment, each as ``KIND`` or ``KIND:SUBJECT``.
     accepted: tuple[str, ...] = ()
     evidence: Evidence = Evidence()
@@ -223,7 +227,7 @@ class ReleaseRow(Struct):
     culprit: str
     backup: str = ""  # that it has restored
     undoes: int | None = None  # of a rollback with data: the release from before which it has the data
-    warning: str = ""  # about the snapshots that it was to take, and the setup jobs that have failed
+    warning: str = ""  # about the backup and snapshots that it was to take, and the setup jobs that have failed
     relapse: str = ""  # how the live release has failed after this one was rolled back
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
     rehearsal: int | None = None  # that it has passed
@@ -344,6 +348,8 @@ class AppPlan(Struct, frozen=True):
     overlap_by_default: list[str] = []
     #: Whether a service stops first only because nobody has chosen an order for the application.
     could_start_first: bool = False
+    #: Whether the cluster backs the application up before the release.
+    backs_up: bool = False
     #: What the user has yet to decide.
     harms: list[Harm] = []
 

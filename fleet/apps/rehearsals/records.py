@@ -213,6 +213,7 @@ class Candidate(Record, frozen=True, omit_defaults=True):
     search: Search | None = None
     no_snapshot: bool = False
     backs_up: bool = False
+    no_backup: bool = False
     maintenance: bool = False
     provenance: Provenance | None = None
     ignore_obstacles: bool = False

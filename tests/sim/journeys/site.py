@@ -124,13 +124,16 @@ class Site(Yard):
     def _request(self, session: ClientSession, verb: str, timeout: float | None = None, /, **args: Any) -> Any:
         """Send a command to the machine of a service, or from the command line to the first machine that is on."""
         machine = self.machines.get(session.endpoint)
-        if machine is None:
+        is_service = machine is not None  # It uses its machine's socket as root, whoever is typing commands.
+        if not is_service:
             self.before_request(verb)
             machine = next(iter(self.reachable()), None)
         if machine is None:
             raise UnreachableError("no machine answers")
         command = Command(verb, args)
-        message = FromToken(self._token, "here", command) if self._token else FromUser("root", command)
+        message = (
+            FromToken(self._token, "here", command) if self._token and not is_service else FromUser("root", command)
+        )
         answers = []
 
         def send(wake: Callable[[], None]) -> None:

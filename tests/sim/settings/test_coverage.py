@@ -131,7 +131,7 @@ OPTIONS = {
         """
         path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
         maintenance tests allow_incompatible_data allow_shared_data cluster adopt_again verbose preview
-        ignore_obstacles accepted ended_profiles
+        ignore_obstacles accepted ended_profiles no_backup
         """,
     ),
 }
@@ -175,7 +175,7 @@ VERBS = {
     "a step of a backup, a restore, a clone or a rebuild": """
         app.backup-keep-images app.backup-make-room
         app.backup-drop-moment app.backup-file app.backup-inventory app.backup-layer app.backup-moment
-        app.backup-changes app.backup-history app.backup-repository
+        app.backup-changes app.backup-history app.backup-before-release app.backup-repository
         app.backup-secret app.backup-task app.clone-fail app.clone-fill app.clone-secret app.clone-tend
         app.restore-check app.restore-end app.restore-fetch app.restore-release app.restore-renew app.restore-secret
         app.restore-save

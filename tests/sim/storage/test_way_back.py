@@ -269,7 +269,7 @@ def test_volumes_of_other_applications_are_left_out_and_a_local_one_is_refused(c
     plan = case.shop.release(files("2", "local"))
     (line,) = (note for note in plan["notes"] if "cannot be rolled back" in note)
     assert f"--data --before 2 --leave {FILES}' restores" in str(plan["notes"])
-    assert FILES in line and "--backup" in line and not case.shop.ended()["reason"]
+    assert FILES in line and "argosy app backup shop REPOSITORY" in line and not case.shop.ended()["reason"]
     case.write(b"bad")
     runs = case.site.runs("shop-db")
     refused = case.roll_back()

@@ -60,7 +60,7 @@ AGE_S_MAX = 365 * 86400.0
 async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
     """Check a release as ``app.deploy`` does, and begin its rehearsal."""
     await live_app(call, args.name)
-    if args.backs_up:
+    if args.backs_up or args.needs_backup:
         _require_backups(call, args.name)
     if why := refusal((await plan(call, args)).harms):
         raise Failed(why)
@@ -74,7 +74,8 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
         checkout=args.checkout,
         search=args.search,
         no_snapshot=args.no_snapshot,
-        backs_up=args.backs_up,
+        backs_up=args.backs_up or args.needs_backup,
+        no_backup=args.no_backup,
         kept=args.kept,
     )
     new = replace(new, maintenance=args.maintenance, provenance=args.provenance, ignore_obstacles=args.ignore_obstacles)

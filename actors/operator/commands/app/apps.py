@@ -14,7 +14,17 @@ from brain.store import prefix_end
 from fleet._url_passwords import without_password
 from fleet.apps import _setup_jobs, maintenance, release_backups, remembered, way_back
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
-from fleet.apps.records import APPS, KEEP_MAX, KEEP_MIN, AppRecord, Deployment, Phase, Release, release_key
+from fleet.apps.records import (
+    APPS,
+    KEEP_MAX,
+    KEEP_MIN,
+    AppRecord,
+    BackupSchedule,
+    Deployment,
+    Phase,
+    Release,
+    release_key,
+)
 from fleet.apps.release_history import trimmed
 from fleet.apps.remembered import REMEMBERED, REMEMBERED_MAX
 from fleet.backups import tasks
@@ -394,11 +404,16 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         leftovers = Leftovers(call, name, record)
         ended = await _backup_units(call, name)
         steps = [commands.put(key, record.dump()), *(commands.delete(key_of(UNITS, unit)) for unit in ended)]
-        kept = remembered.at_removal(record, contents(fleet, name, record.current), await remembered_of(call, name))
+        earlier = await remembered_of(call, name)
+        kept = remembered.at_removal(record, contents(fleet, name, record.current), earlier)
+        if volumes_of(fleet, name):
+            kept = remembered.with_backups(kept, _backup_schedule(fleet, name, earlier))
         service = fleet.unit(tasks.backup_unit(name))
         kept = remembered.with_repository(kept, backups.repository_in(service.content) if service else "")
         steps += await _remembering(call, name, kept)
         chosen = [f"{choice.kind} {choice.subject}" for choice in kept.choices] if kept and not args.volumes else []
+        if kept is not None and kept.backups is not None and not args.volumes:
+            chosen.append("the schedule of its backups" if kept.backups.timer else "the repository of its backups")
         if revision := await admit_and_commit(call, request, [guard], steps):
             await fleet.catch_up(APPS, revision)
             break
@@ -431,6 +446,18 @@ async def remove(call: Call, args: RemoveArguments) -> Removed:
         remembered=chosen,
         kept_secrets=sorted(set(own_secrets).difference(gone)),
     )
+
+
+def _backup_schedule(fleet: FleetMirror, name: str, earlier: remembered.Remembered | None) -> BackupSchedule | None:
+    """Return how an application is backed up, or was before a removal that no release has followed successfully."""
+    service = fleet.unit(tasks.backup_unit(name))
+    if service is None:
+        record = find_app(fleet, name)
+        is_being_removed = record.deployment is not None and record.deployment.phase is Phase.REMOVING
+        return earlier.backups if earlier is not None and (is_being_removed or not record.current) else None
+    timer = fleet.unit(tasks.backup_timer(name))
+    is_scheduled = timer is not None and timer.desired is Desired.LAUNCHED
+    return BackupSchedule(service.content, timer.content if timer is not None and is_scheduled else "")
 
 
 async def _remembering(call: Call, name: str, kept: remembered.Remembered | None) -> list[commands.Operation]:

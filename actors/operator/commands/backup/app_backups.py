@@ -47,6 +47,7 @@ from ...fleet_mirror import FleetMirror
 from ...hold import is_being_rebuilt
 from ...troubles import volatile_paths
 from ...verbs.app_backup import BackupArguments, RepositoryArguments, RestoreArguments, RestorePlan, Task
+from ..deployment._backups import schedule_to_resume
 from ..volume.volume_operations import cut_off_warnings
 from . import app_settings, app_tasks
 from .app_exports import live_inventory
@@ -196,7 +197,8 @@ async def plan_restore(call: Call, args: RestoreArguments) -> RestorePlan:
     made_local = set() if app_settings.has_storage(fleet) else replicated - replaces.keys()
     if made_local:
         warnings.append(app_settings.about_missing_storage(made_local))
-    warnings += app_settings.about_schedules(fleet, name, address, manifest)
+    resumed = schedule_to_resume(fleet, name, await remembered_of(call, name))
+    warnings += app_settings.about_schedules(fleet, name, address, manifest, resumed)
     warnings += cancellation_warnings(call, Request(Kind.RESTORE, (name,)))
 
     window = None

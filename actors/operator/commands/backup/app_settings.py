@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 
 from fleet._url_passwords import without_password
+from fleet.apps.records import BackupSchedule
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose, Rehearsals, Schedule
 from fleet.backups import saved_settings, tasks
 from fleet.backups import timers as backup_timers
@@ -57,11 +58,16 @@ def _schedules(fleet: FleetMirror, name: str) -> dict[Purpose, Schedule]:
     return record.schedules if record is not None else {}
 
 
-def about_schedules(fleet: FleetMirror, name: str, address: str, manifest: Snapshot) -> Iterator[str]:
-    """Name the schedules that an application lacks after the restore of a backup, each with its command."""
+def about_schedules(
+    fleet: FleetMirror, name: str, address: str, manifest: Snapshot, resumed: BackupSchedule | None
+) -> Iterator[str]:
+    """Name the schedules that an application lacks after the restore of a backup, each with its command.
+
+    ``resumed`` has the backups that it had before it was removed, and gets again.
+    """
     saved = SavedSettings.of_snapshot(manifest)
     present = _schedules(fleet, name)
-    if fleet.unit(tasks.backup_timer(name)) is None:
+    if fleet.unit(tasks.backup_timer(name)) is None and (resumed is None or not resumed.timer):
         shown = address if without_password(address) == address else "REPOSITORY"
         command = saved_settings.backup_command(name, shown, manifest)
         yield f"no backups of {name} are scheduled here, and schedules are not restored; afterwards run: {command}"

@@ -19,6 +19,7 @@ from fleet.apps._predecessors import OVERRIDE
 from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.data_search import Search
 from fleet.apps.harms.harm import Harm, refusal
+from fleet.apps.precautions import Backup
 from fleet.apps.records import (
     APPS,
     AppRecord,
@@ -29,6 +30,7 @@ from fleet.apps.records import (
     Deployment,
     Moment,
     PathConversion,
+    PendingBackup,
     Phase,
     Provenance,
     Reading,
@@ -59,11 +61,12 @@ from ...troubles import survival
 from ...verbs.app import AppPlan, DeployArguments, RollbackArguments
 from ...verbs.rows import PlanRow
 from . import old_containers
+from ._backups import backup_for, plan_with_backup, schedule_to_resume
 from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
 from .app_data import homes_transaction
 from .app_drafts import Draft, draft_release
 from .app_harms import harms_of
-from .app_plans import plan_of, with_summary
+from .app_plans import with_summary
 from .app_ports import refuse_collisions
 
 #: The operations that the release of a backup does not conflict with: it is a step of the restore, and it repairs a
@@ -107,6 +110,7 @@ class _Order:
     search: Search | None = None
     checkout: Checkout | None = None
     no_snapshot: bool = False
+    backup: Backup = Backup.DECLINED
     backed_up: str = ""
     rehearsal: int = 0
     has_window: bool = False
@@ -150,7 +154,7 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
     refuse_forgotten_choices(call, args, new)
     draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance, kept=args.kept)
     await refuse_collisions(call, draft)
-    answer = await plan_of(call, draft, files, no_snapshot=args.no_snapshot, is_backed_up=bool(args.backed_up))
+    answer = await plan_with_backup(call, draft, files, backup_for(call, args), args.no_snapshot)
     answer = await with_summary(call, draft, answer, args.reading, args.search)
     verdict = await survival.of_release(call, args.name, new, draft.data.replication.records, draft.platforms)
     return replace(answer, survival=verdict, harms=harms_of(call, args, draft))
@@ -173,6 +177,7 @@ async def deploy(call: Call, args: DeployArguments, is_rehearsal: bool = False) 
         search=args.search,
         checkout=args.checkout,
         no_snapshot=args.no_snapshot,
+        backup=backup_for(call, args),
         backed_up=args.backed_up[:64],
         reading=args.reading,
         rehearsal=args.rehearsal,
@@ -385,9 +390,7 @@ async def _checked_plan(call: Call, order: _Order, draft: Draft) -> AppPlan:
         await _refuse_harm(call, draft, harms, order.is_forced)
     # A release that replaces data keeps the replaced data, so it needs no snapshots.
     no_snapshot = order.no_snapshot or order.replaces_data
-    answer = await plan_of(
-        call, draft, order.files, is_rollback, no_snapshot, bool(order.backed_up), not order.replaces_data
-    )
+    answer = await plan_with_backup(call, draft, order.files, order.backup, no_snapshot, is_rollback)
     return await with_summary(call, draft, replace(answer, harms=harms), order.reading, order.search, is_rollback)
 
 
@@ -417,7 +420,12 @@ def _transaction(
     if is_attempt and (attempt := at_first_attempt(order.new, order.checkout, remembered)) is not None:
         steps = [*steps, commands.put(key_of(REMEMBERED, name), attempt.dump())]
         ends_remembering = True
-    deployment = replace(_deployment_of(begun, draft, answer, order.is_forced), ends_remembering=ends_remembering)
+    resumes = schedule_to_resume(call.fleet, name, remembered)
+    if resumes is not None:
+        answer.notes.append(f"note: the release resumes the backups that {name} had before it was removed")
+    deployment = replace(
+        _deployment_of(begun, draft, answer, order), ends_remembering=ends_remembering, resumes=resumes
+    )
     if rehearsed is not None and rehearsed.purpose is Purpose.UPDATE:  # Nobody watches an automatic update.
         admit_update(call, name)
         deployment = replace(deployment, snapshots_yield=False, needs_way_back=True)
@@ -490,18 +498,19 @@ def _with_origin(
     return entry
 
 
-def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan, is_forced: bool) -> Deployment:
+def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan, order: _Order) -> Deployment:
     """Return the work on the newest release, with what its draft has decided."""
     assert begun.deployment is not None
     entry = begun.releases[-1]
     return replace(
         begun.deployment,
         snapshots_yield=bool(answer.snapshots) and (bool(entry.restores) or not draft.runs_job),
+        backup=PendingBackup(is_required=order.backup is Backup.REQUIRED) if answer.backs_up else None,
         maintenance=draft.maintenance,
         host_names=draft.data.host_names,
         replaces=draft.replaces,
         repeats={job: draft.new.parts[job].units for job in draft.setup_jobs},
-        is_forced=is_forced,
+        is_forced=order.is_forced,
         starts_first=tuple(draft.order.starts_first),
         stopped=parts.stopped_by_hand(draft.new, draft.seen) if entry.conversion is not None else (),
     )
