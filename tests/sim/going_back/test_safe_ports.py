@@ -107,3 +107,12 @@ def test_a_rollback_that_is_told_to_open_a_database_names_the_service_the_danger
     assert "'--close-port db=5432'" in said
     write(owner, DB)
     assert "ports 5432:5432 removed" in owner.run("app deploy shop --close-port db=5432")
+
+
+def test_an_operator_closes_a_protected_port_and_is_not_asked_about_a_database(owner):
+    deploy_as_before(owner, DB | PROTECTED)
+    with owner.site.as_operator():
+        assert not deploy_in_terminal(owner, answer=True)
+        owner.run("app rollback shop --to 1")
+    assert owner.site.answers_on(DATABASE_PORT) and not owner.site.answers_on(PORT)
+    assert (owner.visit(), owner.visit(OFFICE)) == (403, 200)

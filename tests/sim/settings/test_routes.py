@@ -135,3 +135,14 @@ def test_an_interrupted_change_is_followed_again_and_a_canceled_one_fails(shop, 
     monkeypatch.setattr(applying.progress, "await_release", follow)
     assert "1 applied" in apply(shop, ["web=shop.test"], *CONSENT)
     assert shop.published() == ["shop.test"] and shop.yard.ask("app.status", {"name": "shop"})["release"] == 3
+
+
+def test_ports_that_are_closed_by_default_can_still_get_routes(shop):
+    shop.enable_ingress()
+    admin = {"ports": ["8080:3000"], "x-argosy": {"route": "admin.test,port=3000,allow=192.0.2.0/24"}}
+    shop.write(web=admin, db={"ports": ["5432:5432"]})
+    shop.run(0, "deploy")
+    assert "1 applied" in apply(shop, ["web=shop.test"], *CONSENT)
+    assert "nothing to change" in shop.run(0, "plan")
+    said = apply(shop, ["web=shop.test", "db=tcp:5432"], *CONSENT, status=1)
+    assert "only the Compose file tells why port 5432 is bound" in said and "--route db=tcp:5432" in said
