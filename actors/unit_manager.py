@@ -46,6 +46,7 @@ from .unit import messages
 from .unit.context import UnitContext
 from .unit.drivers import driver_of
 from .unit.executor import Callbacks, Executor
+from .unit.hooks.kept_container import DiscardContainer
 from .unit.hooks.runner import RETRY_S as SECRETS_AGAIN_S
 from .unit.main_process import FIND_MAIN_S, GUESSES_MAX
 from .unit.messages import (
@@ -453,6 +454,12 @@ class UnitManager(Actor):
             actions = driver_of(self.service.spec).reload(self.service, self.workload)
             self._executor.act(actions)
 
+    @handles(DiscardContainer)
+    def _on_discard_container(self, _: DiscardContainer) -> None:
+        """Remove the container that the stopped unit keeps, so that its next run gets a new one."""
+        if self.workload.link is Link.UP:
+            self.workload.handle.discard_container()
+
     @handles(SetGrace)
     def _on_set_grace(self, message: SetGrace) -> bool:
         """Override the time between SIGTERM and SIGKILL for a stop that is under way, or that begins soon."""
@@ -497,6 +504,8 @@ class UnitManager(Actor):
             return
         if is_idle and workload.notes.invocation and workload.notes.start != placement.start:
             self._load(placement)  # The run of an earlier placement has ended.
+        if is_idle:
+            self._discard_outdated_container(placement)
         if (is_idle and self._needs_new_shim(placement)) or self._runner is not workload.runner:
             workload.quit()  # A ``Lost`` event follows, and then a new connection to the right shim or container.
         elif self.service is None:
@@ -511,6 +520,12 @@ class UnitManager(Actor):
             # A service that is idle but ``wanted`` has ended by itself, and is not started again from here.
             self.start_task(self._start(placement))
         self._decline_start(placement)
+
+    def _discard_outdated_container(self, placement: Placement) -> None:
+        """Remove a container that was kept for another placement, so that a stopped unit holds no old image."""
+        kept = self.workload.handle.kept_container()
+        if kept is not None and not kept.is_for(placement.hash, placement.fence):
+            self.workload.handle.discard_container()
 
     def _needs_new_shim(self, placement: Placement) -> bool:
         """Return whether the unit's shim must be replaced before this placement can start.

@@ -17,6 +17,7 @@ import msgspec
 from .causes import Cause
 from .container.arguments import ContainerRun, ImageSource
 from .container.host_names import HostName, Naming
+from .container.kept import Kept
 from .records.machines import Devices
 from .service import Exit
 from .sessions import Channel, Execute
@@ -315,6 +316,18 @@ class Handle(Protocol):
 
     def keep_volumes(self) -> None:
         """Hand volumes without a name from each container to the next; processes have none."""
+        return
+
+    def keep_container(self) -> None:
+        """Keep the running container for the next run, even if its start has not asked for that."""
+        return
+
+    def kept_container(self) -> Kept | None:
+        """Return the container that the unit keeps between its runs, if there is one."""
+        return None
+
+    def discard_container(self) -> None:
+        """Remove the kept container, unless it is running or starting."""
         return
 
     def keep_host_name(self, wanted: HostName) -> None:

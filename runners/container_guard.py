@@ -58,7 +58,7 @@ _DISK_S_MAX = 0.05
 LOCK_FILE = "guard.lock"
 ENDED_FILE = "guard.ended"
 #: The lock that only a guard of this version holds.  Guards of all versions hold :data:`LOCK_FILE`.
-CURRENT_LOCK_FILE = "guard.3.lock"
+CURRENT_LOCK_FILE = "guard.4.lock"
 #: A guard holds this lock while it has signalled containers that are not recorded yet.
 RECORDING_LOCK_FILE = "guard.recording"
 RECORD_FILE = "container.json"  # in units/*
@@ -114,7 +114,8 @@ class Guard:
         self._folder = os.path.dirname(lease_path)
         self._reporter = Reporter(self._folder)
         self.running: dict[str, FirstProcess] = {}  # by container
-        self.ended = self.read_ended()  # when each container got its first signal
+        self.ended = self.read_ended()  # when the last run of each container got its first signal
+        self._signalled: dict[str, FirstProcess | None] = {}  # the process of that run, if this guard has sent it
         self._stage = Stage.RUN
         self._stopped: set[str] = set()  # containers that have their stop signal
         self._needed_at = boottime()
@@ -271,11 +272,29 @@ class Guard:
                 self._needed_at = boottime()
             if listed is not None:
                 running = [entry["Id"] for entry in listed if entry["State"] in ("running", "paused", "restarting")]
-                self.running = {name: self.running.get(name) or self._inspect(name) for name in running}
+                processes = {name: self._process_of(name) for name in running}
+                self.running = {name: self.running[name] for name in running if name in self.running}
+                for name, process in processes.items():
+                    self._note_running(name, process)
         except OSError, KeyError, TypeError:
             if any(process.is_alive for process in self.running.values()):
                 self._needed_at = boottime()
         self._polled_at = boottime()
+
+    def _process_of(self, container: str) -> FirstProcess:
+        """Return the first process of a running container. It may have been started again since the last poll."""
+        known = self.running.get(container)
+        return known if known is not None and known.is_alive else self._inspect(container)
+
+    def _note_running(self, container: str, process: FirstProcess) -> None:
+        """Remember the process of a container. Nothing that was known about an earlier run applies to a new one."""
+        known = self.running.get(container)
+        if known is not None and process.pid in (0, known.pid) and process.start in ("", known.start):
+            return  # It is the known run, which may just have ended.
+        self.running[container] = process
+        self._stopped.discard(container)
+        if container in self._watches:
+            self._watches.pop(container).close()
 
     def _inspect(self, container: str) -> FirstProcess:
         found = self._request("GET", f"/containers/{container}/json")
@@ -288,8 +307,9 @@ class Guard:
         """Add the containers that the host process has recorded; the engine may not have listed them yet."""
         self._reading.run(_DISK_S_MAX)
         for container, process in self._recorded.items():
-            if process.is_alive:
-                self.running.setdefault(container, process)
+            known = self.running.get(container)
+            if process.is_alive and (known is None or not known.is_alive):
+                self._note_running(container, process)
 
     def _load_records(self) -> None:
         found = {}
@@ -345,8 +365,10 @@ class Guard:
 
         If the disk does not answer, a lock says so until it does.
         """
-        new = [container for container in containers if container not in self.ended]
+        processes = {container: self.running.get(container) for container in containers}
+        new = [name for name in containers if name not in self.ended or self._signalled.get(name) != processes[name]]
         if new:
+            self._signalled.update(processes)
             self.ended.update(dict.fromkeys(new, boottime()))
             self._save_ended()
             if self._saving.is_pending:
@@ -355,6 +377,7 @@ class Guard:
 
     def _save_ended(self) -> None:
         self.ended = dict(list(self.ended.items())[-ENDED_MAX:])
+        self._signalled = {name: process for name, process in self._signalled.items() if name in self.ended}
         self._saving.run(_DISK_S_MAX)
 
     def _save(self) -> None:

@@ -57,6 +57,8 @@ class Attach:
     wanted: Attachment
     #: The container belongs to no unit, and is admitted only by a newly loaded table.
     is_throwaway: bool = False
+    #: The address of the unit's kept container. It gets that back unless another unit has had it since.
+    preferred: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +177,7 @@ class Attachments(StoreClient):
     async def _on_attach(self, message: Attach) -> str:
         if not self._state.is_ready:
             raise NetworkError(self._state.reason)
-        attachment = replace(message.wanted, address=self._address_for(message.wanted))
+        attachment = replace(message.wanted, address=self._address_for(message.wanted, message.preferred))
         if timer := self._lingering.pop(attachment.unit, None):
             timer.cancel()
         if message.is_throwaway and attachment.unit not in self._throwaways:
@@ -206,16 +208,19 @@ class Attachments(StoreClient):
             reason = next(iter(self._errors.values()), "the members of its networks are not known yet")
             admission.fail(NetworkError(reason))
 
-    def _address_for(self, wanted: Attachment) -> str:
+    def _address_for(self, wanted: Attachment, preferred: str) -> str:
         """A unit keeps its address for as long as it stays in the same networks and application."""
         known = self._attached.get(wanted.unit)
         if (
             known is not None
             and known.networks == wanted.networks
             and known.owner == wanted.owner
-            and any(IPv4Address(known.address) in IPv4Network(subnet) for subnet in self._state.subnets)
+            and self._is_in_subnets(known.address)
         ):
             return known.address
+        if known is None and self._released.get(preferred) == wanted.holder and self._is_in_subnets(preferred):
+            del self._released[preferred]
+            return preferred
         taken = {attachment.address for attachment in self._attached.values()}
         subnet, *further = self._subnets_with_room(bool(wanted.networks), taken)
         holder = wanted.holder
@@ -227,6 +232,9 @@ class Attachments(StoreClient):
         if known is not None:
             self._released[known.address] = known.holder
         return self._last_address
+
+    def _is_in_subnets(self, address: str) -> bool:
+        return any(IPv4Address(address) in IPv4Network(subnet) for subnet in self._state.subnets)
 
     def _subnets_with_room(self, confined: bool, taken: set[str]) -> tuple[str, ...]:
         """Return the subnets to choose from.  If they are full, ask for another and raise ``NetworkError``."""

@@ -201,6 +201,7 @@ _ROWS = (
     _define(unit.RELOAD, OPERATE, units.reload),
     _define(unit.DESTROY, OPERATE, units.destroy),
     _define(unit.RELOAD_HERE, ADMINISTER, units.reload_here),
+    _define(unit.DISCARD_CONTAINER_HERE, ADMINISTER, units.discard_container_here),
     _define(unit.LIST, LOOK, listings.list_units),
     _define(unit.PAGE, LOOK, pages.list_units),
     _define(unit.FILES, LOOK, listings.list_files),

@@ -43,8 +43,7 @@ from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .deployed import lost_isolation, networks_to_join, read_deployed, read_waiting
 from .folder import Units, read_folder, units_of
 
-#: Notes that every Compose project gets, about differences from Docker Compose.
-_NEW_CONTAINERS = Note("", "unlike with Compose, each restart loses what a container has written outside its volumes")
+#: A note that every Compose project gets, about a difference from Docker Compose.
 _VARIABLES = Note("", "containers also get INVOCATION_ID and variables named ARGOSY_*")
 
 
@@ -94,7 +93,7 @@ def _read_project(
             project = _for_cluster(session, translate, project, is_named=bool(name))
             project = msgspec.structs.replace(project, notes=[*project.notes, *lost_isolation(session, project)])
         return msgspec.structs.replace(
-            project, notes=[*project.notes, *_warn_of_unit_files(Path(project.directory)), _VARIABLES, _NEW_CONTAINERS]
+            project, notes=[*project.notes, *_warn_of_unit_files(Path(project.directory)), _VARIABLES]
         )
     if profiles or env_files:
         raise ProjectError(

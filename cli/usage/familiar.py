@@ -50,7 +50,7 @@ _EQUIVALENTS = {
     "app deploy --detach": _DETACHED,
     "app deploy -d": _DETACHED,
     "app deploy --remove-orphans": "A deployment always removes the services that its project no longer has.",
-    "app deploy --force-recreate": "'argosy app restart APP' gives the services new containers.",
+    "app deploy --force-recreate": "'argosy unit unload UNIT' removes a container, and 'argosy app start' makes one.",
     "app deploy -p": "Use --name.",
     "app deploy --project-name": "Use --name.",
     **dict.fromkeys(("app status -a", "app status --all"), "Stopped services are listed without that option."),

@@ -46,7 +46,7 @@ def keep(spec: UnitSpec, declared: Iterable[str], why_unknown: str = "") -> tupl
         notes.append(Note(service, text, is_warning=True))
     if not paths and not why_unknown and knows_mounts and _loses_database(spec):
         text = (
-            "the database has no volume for its data, and its image declares none, so each restart loses the data; "
+            "the database has no volume for its data, and its image declares none, so each update loses the data; "
             "mount a named volume, or a tmpfs if it is only a cache"
         )
         notes.append(Note(service, text, is_warning=True))

@@ -430,7 +430,7 @@ class Storage:
         can_name = self._context.source.is_upgraded and of_images.can_name(target)
         if not can_name or folders.comes_from_image(target, unit.service.volumes):
             text.add(_ORIGIN, "Volume", target)
-            text.note(_ORIGIN, f"the volume at {target} has no name, so each start gets a new one")
+            text.note(_ORIGIN, f"the volume at {target} has no name, so each new container gets a new one")
             return
         name = of_images.name_of(unit.stem, "1" if unit.replicas is None else "%i", target)
         waits = of_images.is_database(

@@ -21,6 +21,7 @@ from ..unitfile.container.section import (
     port_number,
 )
 from .host_names import HostName
+from .kept import Keeping
 
 _TMPFS_OF_READ_ONLY = ("/run", "/tmp", "/var/tmp")  # noqa: S108
 #: The paths that the engine hides, and those that it makes read-only, unless it is given other lists.
@@ -312,6 +313,7 @@ class ContainerRun:
     #: the mount points of replicated volumes, if it outlasts the lease for as long as they accept writes
     follows: tuple[str, ...] = ()
     host_name: HostName | None = None  # None: its file or the engine decides
+    keeping: Keeping | None = None  # None: the container is removed after this run
 
 
 def run_arguments(

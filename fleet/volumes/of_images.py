@@ -1,6 +1,6 @@
 """Names for the volumes that have none: those that an image declares, and those of Compose.  Pure.
 
-The engine deletes such a volume with its container, and a unit gets a new container at each start.  With a name it is
+The engine deletes such a volume with its container, and a unit gets a new container at each update.  With a name it is
 a volume like any other, and ``MovableVolumes=`` lets it follow its unit.  See
 docs/decisions/volumes.md#the-volumes-of-images-get-names.
 """

@@ -1,7 +1,7 @@
 """Keeps ``docker volume prune`` from deleting the volumes of a unit that is not running.  Everything here blocks.
 
-The engine deletes every volume that no container refers to.  Compose keeps a stopped service's container, but Argosy
-removes it.  So a unit leaves an anchor: a container of an empty image that mounts its volumes, and never starts.
+The engine deletes every volume that no container refers to.  A Compose service keeps its stopped container.  A unit
+whose container is removed leaves an anchor: a container of an empty image that mounts its volumes, and never starts.
 It is removed when the unit runs again, or leaves the machine.
 """
 
@@ -15,7 +15,7 @@ from pathlib import Path
 
 from kernel import presence
 
-from .engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, Missing, Refused
+from .engine import CHANGE_S_MAX, QUERY_S_MAX, STEP, Engine, Missing, Refused
 
 #: The labels with an anchor's unit and machine.  With those of a unit's container it would be taken for one.
 UNIT = "argosy.anchor.unit"
@@ -63,10 +63,13 @@ class Anchor:
 
 
 def release(engine: Engine, volume: str) -> None:
-    """Remove the anchors that would keep a volume from being removed."""
+    """Remove the anchors and the stopped containers of units that would keep a volume from being removed."""
     for container in _find(engine, {"label": UNIT, "volume": volume}):
         with suppress(Refused):
             engine.remove(container, force=True, keeps_volumes=True)
+    for container in _find(engine, {"label": STEP, "volume": volume, "status": "exited"}):
+        with suppress(Refused):
+            engine.remove(container, force=False, keeps_volumes=True)
 
 
 def _find(engine: Engine, filters: dict[str, object]) -> set[str]:

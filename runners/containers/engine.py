@@ -153,8 +153,11 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
     config = found["Config"]
     health = state.get("Health") or {}
     results = health.get("Log") or []
-    output = str(results[-1].get("Output", "")).strip() if results else ""
     is_starting = health.get("Status") == "starting"
+    if is_starting:  # A container that is started again still lists the checks of its last run.
+        started_at = _timestamp(state["StartedAt"])
+        results = [result for result in results if not 0 < _timestamp(result.get("End", "")) < started_at]
+    output = str(results[-1].get("Output", "")).strip() if results else ""
     # The engine waits for one interval after the start, and after the end of each check.
     waiting_since = _timestamp(results[-1].get("End", "") if results else state["StartedAt"])
     interval_s = _check_interval_s(config)
@@ -381,6 +384,10 @@ class Engine:
         """Start a container."""
         self._pulse.doubt()
         self.call(CHANGE_S_MAX, lambda client: client.start(container))
+
+    def stop(self, container: str) -> None:
+        """Kill a container if it is running, and wait for its end."""
+        self.call(CHANGE_S_MAX, lambda client: client.stop(container, timeout=0))
 
     def await_exit(self, container: str, pid: int) -> None:
         """Wait until the engine has noticed that ``pid`` has exited, for as long as it may take to send a signal."""

@@ -37,6 +37,8 @@ class LogStart(msgspec.Struct, frozen=True):
     id: str
     inode: int
     offset: int
+    #: The time in microseconds up to which its output is that of earlier runs.
+    after: int = 0
 
 
 class _Behind(Exception):
@@ -76,7 +78,13 @@ class Tail:
     any more, it has rotated its own log past them.
     """
 
-    def __init__(self, engine: Engine, folder: Path, container: str, previous: LogStart | None) -> None:
+    def __init__(
+        self, engine: Engine, folder: Path, container: str, previous: LogStart | None, since: float = 0.0
+    ) -> None:
+        """``since`` is the time at which a kept container was started again, in seconds since 1970."""
+        after = int(since * _SECOND)
+        if previous is not None and (previous.id, previous.after) != (container, after):
+            previous = None
         self._engine = engine
         self._container = container
         self._lock = threading.RLock()
@@ -87,17 +95,13 @@ class Tail:
         #: Whether the container has exited, so that a read also copies a last line without an end.
         self.has_ended = False
         self.frames = 0  # that the engine has sent; it grows while a read makes progress
-        self._copied = _Copied(is_complete=previous is None or previous.id != container)
+        self._copied = _Copied(is_complete=previous is None)
         self._second: tuple[bytes, int] = (b"", 0)
-        if previous is not None and previous.id == container:
+        if previous is not None:
             for line in _lines_since(folder / "log", previous.inode, previous.offset):
                 self._count_logged(line)
         self._log = open_log(str(folder))
-        self.begun = (
-            previous
-            if previous is not None and previous.id == container
-            else LogStart(container, os.fstat(self._log.fd).st_ino, self._log.size)
-        )
+        self.begun = previous or LogStart(container, os.fstat(self._log.fd).st_ino, self._log.size, after)
 
     def _count_logged(self, line: bytes) -> None:
         stamp, _, text = line.partition(b" ")
@@ -133,7 +137,7 @@ class Tail:
         with self._lock:
             if epoch != self._epoch:
                 return False
-            floor = self._copied.floor
+            floor = max(self._copied.floor, self.begun.after)
             copied = dict(self._copied.counts)
         options = {"since": (floor - _SINCE_EARLIER) / _SECOND} if floor else {}
         try:

@@ -115,16 +115,30 @@ class ContainerFence:
         """Whether the machine's lease has run out, or there is none."""
         return LeaseFile(self._base / "lease").is_over()
 
-    def has_ended(self, container: str) -> bool:
-        """Whether a container was ended because the lease ran out; that is assumed while the guard's record is late."""
+    def has_ended(self, container: str, signalled_before: float | None = None) -> bool:
+        """Whether a container was ended because the lease ran out; that is assumed while the guard's record is late.
+
+        ``signalled_before`` is what :meth:`begin_again` has returned for this run of the container.
+        """
         if container in self._killed:
             return True
+        with suppress(OSError):
+            if _is_held(self._base / RECORDING_LOCK_FILE):
+                return True
+        return self._signalled_at(container) not in (None, signalled_before)
+
+    def begin_again(self, container: str) -> float | None:
+        """Prepare for another run of a stopped container, and return when the guard has last signalled it, if ever."""
+        with suppress(ValueError):
+            self._killed.remove(container)
+        return self._signalled_at(container)
+
+    def _signalled_at(self, container: str) -> float | None:
         try:
-            return _is_held(self._base / RECORDING_LOCK_FILE) or container in json.loads(
-                (self._base / ENDED_FILE).read_text()
-            )
+            ended: dict[str, float] = json.loads((self._base / ENDED_FILE).read_text())
         except OSError, ValueError:
-            return False
+            return None
+        return ended.get(container)
 
     def ensure_guard(self) -> None:
         """Start the guard if it does not run; raises ``OSError``.  It blocks."""

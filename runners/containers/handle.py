@@ -17,6 +17,7 @@ from typing import Any
 from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
 from fleet.container.host_names import HostName, Naming, is_generated
+from fleet.container.kept import Kept
 from fleet.records._sides import other_side, unit_of
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute, Observe
@@ -50,11 +51,13 @@ from ..units import listeners
 from ..units.sessions import UnitSession
 from . import _activity, _checks, anchors, certainty, channels, host_names, observation, restarts
 from ._volume_writes import VolumeWrites
-from .engine import ContainerState, EngineUnavailable, Refused
+from .engine import ContainerState, EngineUnavailable, Missing, Refused
 from .engine_calls import BackOff
 from .engine_log import Tail, write_note
+from .kept_container import KeptContainer
 from .kept_volumes import KeptVolumes
 from .machine_commands import MachineCommands, Owner
+from .networking import bar_from_private_network
 from .one_off import AttachedSession, Rendezvous
 from .record import (
     CLUSTER,
@@ -99,6 +102,7 @@ class ContainerHandle(Handle):
         labels[CLUSTER] = context.labels.get(CLUSTER, "")
         self._anchor = anchors.Anchor(self._engine, context.name_of(unit), labels, self._folder)
         self._volumes = KeptVolumes(self._engine, unit, self._folder, self._anchor)
+        self._kept = KeptContainer(self._folder)
         self._current: ContainerState | None = None
         self._stale: list[str] = []  # running containers of other runs
         self._stopped = ""  # the container that this handle has last told to end
@@ -127,6 +131,8 @@ class ContainerHandle(Handle):
         elif isinstance(command, Process):
             self._commands.run(step, command)
         elif self._start is None:  # else the answer to that start is the answer to this one
+            self._stopped = ""
+            self._restarted = ""
             self._start = ContainerStart(
                 context=self._context,
                 unit=self.unit,
@@ -138,6 +144,7 @@ class ContainerHandle(Handle):
                 volumes=self._volumes,
                 rendezvous=self._meet() if command.one_off else None,
                 seal=self._seal,
+                kept_container=self._kept,
             )
             self._spawn(self._run_container(self._start))
 
@@ -223,6 +230,25 @@ class ContainerHandle(Handle):
 
     def keep_volumes(self) -> None:
         self._volumes.enable()
+
+    def keep_container(self) -> None:
+        if self._current is not None and not self._kept.has_id(self._current.id):
+            self._kept.keep(self._current, self._record, secrets=None)
+
+    def kept_container(self) -> Kept | None:
+        return self._kept.known
+
+    def discard_container(self) -> None:
+        known = self._kept.known
+        if self._ready and known is not None and self._current is None and self._start is None:
+            self._kept.forget()
+            self._spawn(self._discard(known.id))
+
+    async def _discard(self, container: str) -> None:
+        with suppress(EngineUnavailable, Refused):  # The next start or the next handle removes it.
+            async with self._calls.lock(self.unit):
+                await self._remove(container)
+                await self._put_holder_away()
 
     def keep_host_name(self, wanted: HostName) -> None:
         if self._current is not None and wanted.stores:
@@ -455,8 +481,9 @@ class ContainerHandle(Handle):
         return KnownProcess(container.step, True, visible_start(container.pid, container.id))
 
     async def _find(self) -> ContainerState | None:
-        """The running container of this run; one that ended is noted in the record and removed."""
-        found = await self._call(partial(self._context.containers_of, self.unit))
+        """The running container of this run; one that ended is noted in the record, and kept or removed."""
+        listed = await self._call(partial(self._context.containers_of, self.unit))
+        found = [self._record.as_last_run(seen) for seen in listed]
         invocation = self._record.invocation
         current = None
         self._stale = []
@@ -464,17 +491,18 @@ class ContainerHandle(Handle):
             same = bool(invocation) and seen.invocation == invocation
             if seen.started:
                 self._note_host_name(seen)
-            if seen.running and same:
+            was_started_by_hand = self._kept.has_id(seen.id) and "main" in self._record.ends
+            if seen.running and same and not was_started_by_hand:
                 current = seen
             elif seen.running:
                 self._stale.append(seen.id)
             elif seen.started or not same:  # one of this run may still be started
                 if same and seen.started and "main" not in self._record.ends:
-                    tail = Tail(self._engine, self._folder, seen.id, self._record.log)
+                    tail = self._tail_of(seen)
                     await drain(self._calls, tail)
                     tail.close()
                     self._note_end(seen, seen.end())
-                await self._remove(seen.id)
+                await (self._keep_stopped(seen.id) if self._kept.has_id(seen.id) else self._remove(seen.id))
         recorded = self._record.running
         if current is None and recorded is not None:  # it ran, and somebody removed it
             if "main" not in self._record.ends and recorded.invocation == invocation:
@@ -483,7 +511,7 @@ class ContainerHandle(Handle):
             self._record.save(self._folder)
         self._seal.may_exist = any(seen.labels.get(SEAL) for seen in found) or bool(recorded and recorded.seal)
         if current is None and all(seen.started for seen in found):
-            await self._seal.remove()
+            await self._put_holder_away()
         if self._stale:
             with suppress(OSError):
                 certainty.forget(self._folder)
@@ -498,7 +526,9 @@ class ContainerHandle(Handle):
 
     def _note_end(self, container: ContainerState | RunningContainer, end: Exit) -> Ended:
         self._context.fence.unwatch(self.unit)
-        event = self._record.note_end(container, end, self._context.fence.has_ended(container.id))
+        reuse = self._record.reuse_of(container.id)
+        was_fenced = self._context.fence.has_ended(container.id, reuse.signalled_before if reuse is not None else None)
+        event = self._record.note_end(container, end, was_fenced)
         self._record.save(self._folder)
         return event
 
@@ -509,10 +539,22 @@ class ContainerHandle(Handle):
         except Refused:
             pass
 
+    async def _keep_stopped(self, container: str) -> None:
+        """Leave the kept container in the engine until the unit's next run.  The caller has the unit's lock."""
+        bar_from_private_network(self._folder)
+        await self._call(partial(self._volumes.note_stopped, container))
+
+    async def _put_holder_away(self) -> None:
+        """Stop the holder of the network if a kept container needs it again, and otherwise remove it."""
+        await (self._seal.remove() if self._kept.known is None else self._seal.stop())
+
+    def _tail_of(self, seen: ContainerState) -> Tail:
+        return Tail(self._engine, self._folder, seen.id, self._record.log, self._record.output_since(seen.id))
+
     def _adopt(self, seen: ContainerState) -> None:
         """Make this the unit's container, and watch it."""
         self._current = seen
-        self._tail = Tail(self._engine, self._folder, seen.id, self._record.log)
+        self._tail = self._tail_of(seen)
         self._record.log = self._tail.begun
         recorded = self._record.running = RunningContainer(
             id=seen.id,
@@ -593,10 +635,11 @@ class ContainerHandle(Handle):
         if start.cleared:
             self._stale = []
         if seen is None:
+            bar_from_private_network(self._folder)
             if self._seal.may_exist:
                 with suppress(EngineUnavailable, Refused):  # the next start or the sweep removes it
                     async with self._calls.lock(self.unit):
-                        await self._seal.remove()
+                        await self._put_holder_away()
             self._start = None
             self._context.secrets.drop(self.unit)
             self._report(event)
@@ -612,7 +655,7 @@ class ContainerHandle(Handle):
             await self._signal(start.cancelled)
 
     async def _until_end(self, seen: ContainerState, watch: ContainerWatch) -> None:
-        """Wait for the exit, record it, report it, and only then remove the container."""
+        """Wait for the exit, record it, report it, and only then keep or remove the container."""
         try:
             end = await watch.until_end(seen)
         except EngineUnavailable as error:
@@ -622,7 +665,7 @@ class ContainerHandle(Handle):
         if sequel.restarted is not None:
             if self._tail is not None:
                 self._tail.close()
-            self._adopt(sequel.restarted)
+            self._adopt(self._record.as_last_run(sequel.restarted))
             self._replace_restarted(sequel.restarted)
             return
         if sequel.was_stopped and end == Exit():  # it has handled the signal, and has not completed its work
@@ -643,13 +686,19 @@ class ContainerHandle(Handle):
         self._report_empty()
         try:
             async with self._calls.lock(self.unit):
-                await self._remove_ended(seen)
-                await self._seal.remove()
+                await self._put_away(seen)
+                await self._put_holder_away()
         except EngineUnavailable, Refused:
             pass  # the next start or the next handle removes it
 
-    async def _remove_ended(self, seen: ContainerState) -> None:
-        """Remove a container whose end is reported. If it has been started again since, ask for a new run."""
+    async def _put_away(self, seen: ContainerState) -> None:
+        """Keep or remove a container whose end is reported. If it has been started again since, ask for a new run."""
+        if self._kept.has_id(seen.id):
+            await self._keep_stopped(seen.id)
+            with suppress(Missing):
+                if not (await self._call(partial(self._engine.inspect, seen.id))).running:
+                    return
+            self._kept.forget()
         try:
             await self._call(partial(self._volumes.remove_container, seen.id, False))
         except Refused as error:
@@ -662,7 +711,8 @@ class ContainerHandle(Handle):
         """Ask for a new run after ``docker restart``, which bypasses the lease, the private network and the hooks."""
         if self._rendezvous is None:
             self._restarted = seen.id
-            self._write("the container was restarted through Docker, and is replaced with a new one")
+            sequel = "is started once more by Argosy" if self._kept.has_id(seen.id) else "is replaced with a new one"
+            self._write(f"the container was restarted through Docker, and {sequel}")
             self._report(StartAsked())
 
     async def _run_inside(self, step: str, command: Inside) -> None:
@@ -758,5 +808,6 @@ class ContainerHandle(Handle):
             self._current = None
             self._report(event)
             self._report_empty()
+        self._kept.forget()
         (self._folder / RECORD_FILE).unlink(missing_ok=True)
         self._lose("the container was removed", gone=True)

@@ -72,17 +72,28 @@ class KeptVolumes:
         """
         named, unnamed = self._volumes_of(container)
         unnamed = unnamed if self._is_enabled else {}
-        kept = {target: volume for target, volume in unnamed.items() if self._is_worth_keeping(target, volume)}
-        if kept and not kept.items() <= (known := self._read()).items():
-            logger.info("%s: the engine keeps its volumes %s", self._unit, kept)
-            with suppress(OSError):  # a full disk must not prevent a stop
-                self._write(known | kept)
+        kept = self._note_data(unnamed)
         if not is_leaving and (named or kept):
             self._protect({*named, *kept.values()})
         self._engine.remove(container, force, keeps_volumes=bool(kept))
         for target in unnamed.keys() - kept.keys():
             with suppress(Refused):
                 engine_volumes.remove(self._engine, unnamed[target])
+
+    def note_stopped(self, container: str) -> None:
+        """Remember the volumes of a container that stays, so that its successor finds them whoever removes it."""
+        if self._is_enabled:
+            _, unnamed = self._volumes_of(container)
+            self._note_data(unnamed)
+
+    def _note_data(self, unnamed: dict[str, str]) -> dict[str, str]:
+        """Remember and return those of these volumes that have data to keep."""
+        kept = {target: volume for target, volume in unnamed.items() if self._is_worth_keeping(target, volume)}
+        if kept and not kept.items() <= (known := self._read()).items():
+            logger.info("%s: the engine keeps its volumes %s", self._unit, kept)
+            with suppress(OSError):  # a full disk must not prevent a stop
+                self._write(known | kept)
+        return kept
 
     def _protect(self, volumes: Collection[str]) -> None:
         try:

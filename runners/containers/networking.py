@@ -113,6 +113,21 @@ class Connector:
             options["Mounts"] = [*options["Mounts"], mounts.bind(resolv_conf, _RESOLV_CONF, [access])]
         return body
 
+    async def pod_id(self, check: Callable[[], None]) -> str:
+        """Return the id of the container's pod as soon as that runs, or an empty string if it is in none."""
+        return (await self._pod(check)).id if self._wanted.pod else ""
+
+    async def reconnect(self, container: ContainerState, pod: str, check: Callable[[], None]) -> None:
+        """Provide again what :meth:`complete` has provided for a container that is about to start another time."""
+        if pod:
+            await self._call(partial(self._enter_pod, pod))
+        elif self._wanted.address:
+            await self._await_private_network(check)
+            await self._call(self._write_resolv_conf)
+        if self._wanted.holder is not None:
+            assert self._seal is not None
+            await self._seal.start_again(container.labels[SEAL], self._wanted)
+
     async def _await_private_network(self, check: Callable[[], None]) -> None:
         """Wait for the host's periodic repair if the network is gone. ``docker system prune`` deletes an idle one."""
         deadline = time.monotonic() + NETWORK_WAIT_S
@@ -180,12 +195,25 @@ class Connector:
         return resolv_conf
 
     def _write_resolv_conf(self) -> str:
-        path = self._context.folder(self._unit).absolute() / "resolv.conf"
+        path = _resolv_conf_in(self._context.folder(self._unit))
         path.parent.chmod(0o700)  # Root in the container could turn the file into a setuid program.
         path.unlink(missing_ok=True)  # the previous container may have changed its owner
         path.write_text(self._wanted.resolv_conf)
         path.chmod(0o644)
         return str(path)
+
+
+def _resolv_conf_in(folder: Path) -> Path:
+    return folder.absolute() / "resolv.conf"
+
+
+def bar_from_private_network(folder: Path) -> None:
+    """Make ``docker start`` fail for the stopped container of a unit, whose address may pass to another.
+
+    The engine starts no container that lacks a mounted file, and the unit's next start writes the file again.
+    """
+    with suppress(OSError):
+        _resolv_conf_in(folder).unlink()
 
 
 def _machine_addresses() -> set[str]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import signal
-from dataclasses import dataclass
+import time
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -149,6 +151,20 @@ class RunningContainer(msgspec.Struct, frozen=True):
         return process.kill(process.stop_signal if number == signal.SIGTERM else number)
 
 
+class Reuse(msgspec.Struct, frozen=True):
+    """The last start of a kept container. The engine's labels and times still describe the runs before it."""
+
+    id: str
+    #: The run that the container was started for, and the one in its label.
+    invocation: str
+    first_invocation: str
+    #: When the container had last been started before, and when this start was requested, in seconds since 1970.
+    started_before: float
+    requested: float
+    #: When the guard had last signalled the container before, if ever.
+    signalled_before: float | None = None
+
+
 class ContainerRecord(msgspec.Struct):
     """The file in a unit's folder: what the next host process must know, and the engine does not."""
 
@@ -156,15 +172,19 @@ class ContainerRecord(msgspec.Struct):
     ends: dict[str, Ended] = {}
     running: RunningContainer | None = None
     log: LogStart | None = None
+    reuse: Reuse | None = None
 
     @classmethod
     def read(cls, folder: Path) -> ContainerRecord:
         """The record of a unit; a damaged one is ignored, because the labels identify its container as well."""
         folder.mkdir(parents=True, exist_ok=True)
         try:
-            return msgspec.json.decode((folder / RECORD_FILE).read_bytes(), type=cls)
+            record = msgspec.json.decode((folder / RECORD_FILE).read_bytes(), type=cls)
         except OSError, ValueError:
             return cls()
+        if record.reuse is not None and record.invocation == record.reuse.first_invocation:
+            record.notes["invocation"] = record.reuse.invocation
+        return record
 
     def in_boot(self, boot_id: str) -> ContainerRecord:
         """The record without a run that a reboot has cut short: its unit starts anew, whatever its Restart= says."""
@@ -173,9 +193,15 @@ class ContainerRecord(msgspec.Struct):
         return ContainerRecord() if was_cut_short else self
 
     def save(self, folder: Path) -> None:
-        """Replace the file; a full disk or a folder that was removed does not stop the unit."""
+        """Replace the file; a full disk or a folder that was removed does not stop the unit.
+
+        The stored notes name the run as its container's label does, which is how every version finds the container.
+        """
+        stored = self
+        if self.reuse is not None and self.invocation == self.reuse.invocation:
+            stored = msgspec.structs.replace(self, notes=self.notes | {"invocation": self.reuse.first_invocation})
         try:
-            write_atomically(folder / RECORD_FILE, msgspec.json.encode(self), mode=0o600)
+            write_atomically(folder / RECORD_FILE, msgspec.json.encode(stored), mode=0o600)
         except OSError:
             pass
 
@@ -184,10 +210,39 @@ class ContainerRecord(msgspec.Struct):
         """The run of the unit."""
         return str(self.notes.get("invocation", ""))
 
+    @property
+    def content_hash(self) -> str:
+        """The hash of the run's unit file."""
+        return str(self.notes.get("hash", ""))
+
+    @property
+    def fence(self) -> int:
+        """The fence number of the run's placement."""
+        return int(self.notes.get("fence", 0))
+
+    def reuse_of(self, container: str) -> Reuse | None:
+        """Return the last start of a container, unless that was its first."""
+        return self.reuse if self.reuse is not None and self.reuse.id == container else None
+
+    def as_last_run(self, container: ContainerState) -> ContainerState:
+        """Return the state of a container as if it had been created for the last run that has used it."""
+        reuse = self.reuse_of(container.id)
+        if reuse is None:
+            return container
+        has_started = container.running or container.started_at != reuse.started_before
+        return replace(container, labels=container.labels | {INVOCATION: reuse.invocation}, started=has_started)
+
+    def output_since(self, container: str) -> float:
+        """Return the time before which a container's output is that of earlier runs, in seconds since 1970."""
+        reuse = self.reuse_of(container)
+        return reuse.requested if reuse is not None else 0.0
+
     def note_end(self, container: ContainerState | RunningContainer, end: Exit, fenced: bool) -> Ended:
         """Record how the container of this run ended; returns the event."""
         pid = container.pid or (self.running.pid if self.running is not None else 0)
-        oom = end.oom or (end.signal == signal.SIGKILL and KERNEL_LOG.was_killed(pid, container.id))
+        reuse = self.reuse_of(container.id)
+        age_s = time.time() - reuse.requested if reuse is not None else math.inf
+        oom = end.oom or (end.signal == signal.SIGKILL and KERNEL_LOG.was_killed(pid, container.id, age_s))
         event = Ended(container.step, True, end.code, end.signal, oom=oom, fenced=fenced)
         self.ends["main"] = event
         self.running = None

@@ -54,9 +54,10 @@ async def _was_stopped(calls: EngineCalls, unit: str, ended: ContainerState) -> 
 
 
 def _actions(container: ContainerState, client: Any) -> set[str]:
-    """Return which of ``kill`` and ``stop`` the engine remembers of a container."""
+    """Return which of ``kill`` and ``stop`` the engine remembers of a container since its last start."""
     filters = {"type": "container", "container": container.id, "event": ["kill", "stop"]}
-    stream = client.events(since=1, until=f"{time.time():.9f}", filters=filters, decode=True)
+    since = f"{max(container.started_at, 1):.6f}"
+    stream = client.events(since=since, until=f"{time.time():.9f}", filters=filters, decode=True)
     try:
         return {event["Action"] for event in stream}
     except ValueError, LookupError:

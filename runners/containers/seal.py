@@ -6,14 +6,16 @@ The engine creates a network namespace and starts a process in it in one step.  
 sleeps, is started first.  Its namespace gets the firewall or the listener, and the unit's container then joins it.
 
 A holder that started again would have a new namespace without rules.  So it mounts a *ticket*, a file that is deleted
-after its first start, and without which the engine cannot start it.
+after its first start, and without which the engine cannot start it.  The holder of a kept container
+gets a new ticket for each run, and its new namespace is prepared like the first.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import cast
 
@@ -45,6 +47,7 @@ class UnitSeal:
         self._note = note
         self._engine = context.calls.engine
         self._labels = {**context.labels, HOLDS: unit}
+        self._ticket = context.folder(unit).absolute() / "seal-ticket"
         self._namespace: SealedNamespace | None = None
         self._store_listener: asyncio.Task[None] | None = None
         self._releases = 0
@@ -60,25 +63,43 @@ class UnitSeal:
         self.may_exist = True
         await self.remove()
         variables = [f"{name}={value}" for name, value in self._context.variables.items()]
-        ticket = self._context.folder(self._unit).absolute() / "seal-ticket"
         options = dict(cast("dict[str, list[object]]", wanted.holder["HostConfig"]))
-        options["Mounts"] = [*options["Mounts"], mounts.bind(str(ticket), "/ticket", ["ro"])]
+        options["Mounts"] = [*options["Mounts"], mounts.bind(str(self._ticket), "/ticket", ["ro"])]
         labels = {**self._labels, _HAS_TICKET: "true"}
         body = {**wanted.holder, "HostConfig": options, "Labels": labels, "Env": variables}
-        await self._call(ticket.touch)
-        try:
+        async with self._with_ticket():
             holder = await self._call(partial(self._engine.create, body, f"seal-{self._context.name_of(self._unit)}"))
-            async with self._context.bridge.admitting(wanted):
-                await self._call(partial(self._engine.start, holder))
+            await self._start(holder, wanted)
+        await self._prepare(holder, wanted)
+        return holder
+
+    async def start_again(self, holder: str, wanted: Networking) -> None:
+        """Start the holder of a kept container, which the engine lets join no other, and prepare its namespace."""
+        self.may_exist = True
+        await self.stop()
+        async with self._with_ticket():
+            await self._start(holder, wanted)
+        await self._prepare(holder, wanted)
+
+    @asynccontextmanager
+    async def _with_ticket(self) -> AsyncIterator[None]:
+        await self._call(self._ticket.touch)
+        try:
+            yield
         finally:
-            ticket.unlink(missing_ok=True)
+            self._ticket.unlink(missing_ok=True)
+
+    async def _start(self, holder: str, wanted: Networking) -> None:
+        async with self._context.bridge.admitting(wanted):
+            await self._call(partial(self._engine.start, holder))
+
+    async def _prepare(self, holder: str, wanted: Networking) -> None:
         started = await self._call(partial(self._engine.inspect, holder))
         if wanted.has_store:
             await self._offer_store(started)
         else:
             rules = seal.rules(wanted.address, wanted.container_range, wanted.service_range, wanted.sealed_resolver)
             await self._open(started, wanted.address, rules)
-        return holder
 
     async def adopt(self, container: ContainerState) -> None:
         """Look after the namespace of a container that an earlier handle has prepared; raises if its seal is gone."""
@@ -146,6 +167,12 @@ class UnitSeal:
             self._context.bridge.remove_sealed(self._namespace)
             self._namespace.close()
             self._namespace = None
+
+    async def stop(self) -> None:
+        """Stop the holder, which frees the unit's address and ports.  The caller has the unit's lock."""
+        self.release()
+        for holder in await self._call(partial(self._engine.labelled, self._labels)) if self.may_exist else ():
+            await self._call(partial(self._engine.stop, holder.id))
 
     async def remove(self) -> None:
         """Remove the holder, and with it the unit's address.  The caller has the unit's lock."""

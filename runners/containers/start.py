@@ -1,19 +1,22 @@
 """Creates and starts the container for one run of a unit, exactly once, even if the engine fails to answer.
 
 A request that timed out may still have been carried out. Containers are therefore labeled with their unit and run, and
-each attempt begins by looking for one that exists already.
+each attempt begins by looking for one that exists already. A unit that has kept the container of its last run starts
+that again if it still fits, and the unit's record then says which run it belongs to.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from fleet.container import kept
 from fleet.container.arguments import ContainerRun
 from fleet.records._sides import side_of, unit_of
 from fleet.workloads import EngineSilent, Event, Pulled
@@ -26,6 +29,7 @@ from .engine import INVOCATION, STEP, ContainerState, EngineUnavailable, Missing
 from .engine_calls import BackOff
 from .engine_log import write_note
 from .host_names import Namer
+from .kept_container import KeptContainer, difference
 from .kept_volumes import KeptVolumes
 from .networking import Connector
 from .one_off import Rendezvous
@@ -41,6 +45,7 @@ from .record import (
     UNIT,
     ContainerContext,
     ContainerRecord,
+    Reuse,
     owner_of,
 )
 from .seal import UnitSeal
@@ -52,6 +57,8 @@ NAME_PAUSE_S = 0.25
 #: The seconds between two reports of a pull's progress.
 _PROGRESS_S = 2.0
 _UNMANAGED = "that Argosy does not manage"
+#: How the engine says that a published port is taken. A new container would not start either.
+_PORT_IS_TAKEN = ("port is already allocated", "address already in use")
 
 
 class LeaseOver(Exception):
@@ -79,6 +86,7 @@ class ContainerStart:
         volumes: KeptVolumes | None = None,
         rendezvous: Rendezvous | None = None,
         seal: UnitSeal | None = None,
+        kept_container: KeptContainer | None = None,
     ) -> None:
         self.step = step
         #: The number of the signal that has canceled the start, or 0.
@@ -92,6 +100,9 @@ class ContainerStart:
         self._unit = unit
         self._wanted = wanted
         self._unit_labels = {**context.labels, UNIT: unit_of(unit)}
+        self._record = record
+        self._seal = seal
+        self._kept = kept_container or KeptContainer(context.folder(unit))
         self._invocation = record.invocation
         self._generation = str(record.notes.get("fence", ""))
         self._is_on_trial = bool(record.notes.get("is_on_trial"))
@@ -123,7 +134,9 @@ class ContainerStart:
         async with self._context.calls.lock(self._unit):
             while True:
                 try:
-                    started = await self._attempt()
+                    started = await self._start_kept() or await self._attempt()
+                    if self._wanted.keeping is not None:
+                        self._kept.keep(started, self._record, self._wanted.keeping.secrets)
                     await self._connector.add_routes(started)
                     return started
                 except EngineUnavailable as error:  # If it created a container anyway, the next attempt finds that.
@@ -134,6 +147,64 @@ class ContainerStart:
         """Run a blocking call to the engine in a thread."""
         return self._context.calls.call(self._unit, work)
 
+    async def _start_kept(self) -> ContainerState | None:
+        """Start the container that the unit has kept. Return None if there is none, or if it must be replaced.
+
+        Unlike a new container, it stays if the start is canceled, or fails for a reason that is not its own.
+        """
+        container = await self._call(self._find_kept)
+        if container is None:
+            return None
+        self._raise_if_cancelled()
+        reason = self._why_not_kept()
+        if not reason:
+            await self._connector.prepare(self._raise_if_cancelled)
+            await self._pull()
+            pod = await self._connector.pod_id(self._raise_if_cancelled)
+            try:
+                reason = await self._call(partial(difference, self._engine, container, self._wanted, self._fenced, pod))
+                if not reason:
+                    return await self._start_again(container, pod)
+            except Refused as error:
+                if any(text in str(error) for text in _PORT_IS_TAKEN):
+                    raise
+                reason = f"it cannot be started again: {error}"
+        await self._call(partial(self._volumes.remove_container, container.id, force=True))
+        self._kept.forget()
+        if self._seal is not None:
+            await self._seal.remove()
+        with suppress(OSError):  # A full disk does not stop the unit.
+            write_note(self._context.folder(self._unit), f"the container is replaced with a new one, because {reason}")
+        return None
+
+    def _why_not_kept(self) -> str:
+        known = self._kept.known
+        if known is None or self._wanted.keeping is None:
+            return "its service was changed"
+        return kept.why_not(known, self._wanted.keeping, self._record.content_hash, self._record.fence)
+
+    async def _start_again(self, container: ContainerState, pod: str) -> ContainerState:
+        """Provide what the end of the container's last run or a reboot has taken away, and start it."""
+        await self._call(partial(self._remove_others, spared=container.id))
+        self.cleared = True
+        await self._call(self._preparer.prepare)
+        await self._call(self._write_secrets)
+        await self._connector.reconnect(container, pod, self._raise_if_cancelled)
+        await self._prepare_files(container.id)
+        async with self._connector.admitting():
+            await self._call(self._check_fence)
+            self._record.reuse = Reuse(
+                id=container.id,
+                invocation=self._invocation,
+                first_invocation=container.invocation,
+                started_before=container.started_at,
+                requested=time.time(),
+                signalled_before=self._context.fence.begin_again(container.id),
+            )
+            self._record.save(self._context.folder(self._unit))
+            await self._send_start(container.id)
+        return await self._inspect(container.id)
+
     async def _attempt(self) -> ContainerState:
         """Try once to find or create the container, prepare its volumes and networks, and start it.
 
@@ -143,36 +214,42 @@ class ContainerStart:
         if existing.started:
             return existing  # An earlier request whose answer was lost, or another handle, has started it.
         try:
-            if self._preparer.sets_owners:
-                set_owners = partial(self._preparer.set_owners, existing.id, self._raise_if_cancelled)
-                await self._context.calls.call_long(self._unit, set_owners)
-            if self._wanted.preparation.private_keys:
-                await self._call(partial(self._preparer.protect_keys, existing.id, self._context.folder(self._unit)))
-            if self._wanted.preparation.synced:
-                unit_folder = self._context.folder(self._unit)
-                sync = partial(self._preparer.sync, existing.id, unit_folder, self._raise_if_cancelled)
-                await self._context.calls.call_long(self._unit, sync)
-            if self._wanted.preparation.copied:
-                await self._call(partial(self._preparer.copy_secrets, existing.id))
-            if self._namer is not None:
-                await self._context.calls.call_long(self._unit, self._namer.mark)
+            await self._prepare_files(existing.id)
             await self._connector.join(existing.id)
             if self._rendezvous is not None:
                 is_detached = self._wanted.one_off == "detached"
                 await self._rendezvous.await_client(existing.id, is_detached, self._raise_if_cancelled)
             async with self._connector.admitting():
                 await self._call(self._check_fence)
-                certainty.forget(self._context.folder(self._unit))
-                self.sent.add(existing.id)
-                await self._call(lambda: self._engine.start(existing.id))
+                await self._send_start(existing.id)
         except Cancelled, LeaseOver, OSError, Refused:
             await self._call(lambda: self._engine.remove(existing.id, existing.id in self.sent))
             raise
         return await self._inspect(existing.id)
 
+    async def _prepare_files(self, container: str) -> None:
+        """Prepare the volumes, private keys and copied secrets of a container that is about to start."""
+        unit_folder = self._context.folder(self._unit)
+        if self._preparer.sets_owners:
+            set_owners = partial(self._preparer.set_owners, container, self._raise_if_cancelled)
+            await self._context.calls.call_long(self._unit, set_owners)
+        if self._wanted.preparation.private_keys:
+            await self._call(partial(self._preparer.protect_keys, container, unit_folder))
+        if self._wanted.preparation.synced:
+            sync = partial(self._preparer.sync, container, unit_folder, self._raise_if_cancelled)
+            await self._context.calls.call_long(self._unit, sync)
+        if self._wanted.preparation.copied:
+            await self._call(partial(self._preparer.copy_secrets, container))
+        if self._namer is not None:
+            await self._context.calls.call_long(self._unit, self._namer.mark)
+
+    async def _send_start(self, container: str) -> None:
+        certainty.forget(self._context.folder(self._unit))
+        self.sent.add(container)
+        await self._call(lambda: self._engine.start(container))
+
     async def _inspect(self, container: str) -> ContainerState:
-        state: ContainerState = await self._call(lambda: self._engine.inspect(container))
-        return state
+        return self._record.as_last_run(await self._call(lambda: self._engine.inspect(container)))
 
     async def _find_or_create(self) -> ContainerState:
         """Return the container of this run, after pulling its image and creating it if it does not exist.
@@ -233,26 +310,42 @@ class ContainerStart:
 
     # -- blocking calls, which run in threads ---------------------------------------------------------
 
-    def _remove_others(self) -> ContainerState | None:
-        """Remove every container of the unit except this run's, and return that one if it exists.
+    def _find_kept(self) -> ContainerState | None:
+        """Return the kept container if it is stopped, and this run has neither started it nor asked for that."""
+        known = self._kept.known
+        if known is None or known.id in self.sent:
+            return None
+        try:
+            container = self._engine.inspect(known.id)
+        except Missing:
+            self._kept.forget()
+            return None
+        last_run = self._record.as_last_run(container)
+        has_run_already = last_run.invocation == self._invocation and last_run.started
+        return None if container.running or has_run_already else container
+
+    def _remove_others(self, spared: str = "") -> ContainerState | None:
+        """Remove every container of the unit except this run's and ``spared``, and return this run's if it exists.
 
         This run's container is removed too if a request to start it went unanswered and it has not started, because the
         engine could start it twice after a second request. So is one with a holder of its network namespace that has
         not started, because the holder may be gone.
         """
-        kept = None
-        for container in self._context.containers_of(self._unit):
+        own = None
+        for container in map(self._record.as_last_run, self._context.containers_of(self._unit)):
+            if container.id == spared:
+                continue
             is_this_run = container.invocation == self._invocation
             if is_this_run and (container.started or not (container.id in self.sent or container.labels.get(SEAL))):
-                kept = container
+                own = container
                 continue
             try:
                 self._volumes.remove_container(container.id, force=not is_this_run)
             except Refused as error:  # HTTP 409 means that the container has started after all.
                 if error.status != 409:
                     raise
-                kept = self._engine.inspect(container.id)
-        return kept
+                own = self._record.as_last_run(self._engine.inspect(container.id))
+        return own
 
     def _body(self) -> dict[str, Any]:
         """Build the body of the engine's request to create the container, with Argosy's labels, variables and mounts.
@@ -276,8 +369,7 @@ class ContainerStart:
         env = [*create.get("Env", []), *(f"{name}={value}" for name, value in self._context.variables.items())]
         options = dict(create.get("HostConfig", {}))
         options["SecurityOpt"] = [_with_profile(option) for option in options.get("SecurityOpt", [])]
-        mounted = [(secret, value) for secret, value in self._wanted.secrets if not self._preparer.is_copied(secret)]
-        secret_mounts = self._context.secrets.write(self._unit, mounted)
+        secret_mounts = self._write_secrets()
         volume_mounts = self._volumes.mounts(create, self._wanted.movable_volumes)
         with suppress(OSError, Missing, Refused):
             warning = self._volumes.warning(create)
@@ -286,10 +378,16 @@ class ContainerStart:
         options["Mounts"] = [*options.get("Mounts", []), *secret_mounts, *volume_mounts]
         return {**create, "Labels": labels, "Env": env, "HostConfig": options}
 
+    def _write_secrets(self) -> list[dict[str, Any]]:
+        """Write the files of the secrets that are not copied into the container, and return their mounts."""
+        mounted = [(secret, value) for secret, value in self._wanted.secrets if not self._preparer.is_copied(secret)]
+        return self._context.secrets.write(self._unit, mounted)
+
     def _is_of_other_side(self, name: str) -> bool:
         """Return whether the container with this name is that of the unit's other side.
 
-        Raise ``Refused`` if it belongs to somebody else, so that waiting is pointless.
+        Raise ``Refused`` if it belongs to somebody else, so that waiting is pointless. The stopped container of another
+        unit is removed instead, because a renamed service must get its predecessor's name.
         """
         try:
             container = self._engine.inspect(name)
@@ -300,6 +398,9 @@ class ContainerStart:
             return owner_of(container) != self._unit
         if self._is_on_trial and all(labels.get(key) == self._unit_labels[key] for key in (CLUSTER, UNIT)):
             return True  # The unit moves between machines that share an engine.
+        if labels.get(CLUSTER) == self._unit_labels[CLUSTER] and container.started and not container.running:
+            self._engine.remove(container.id, force=False, keeps_volumes=True)
+            return False
         owner = f"of unit {labels[UNIT]} of machine {labels.get(MACHINE, '?')}" if UNIT in labels else _UNMANAGED
         raise Refused(f"the name {name} is taken by a container {owner}", 0)
 

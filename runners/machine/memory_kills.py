@@ -25,12 +25,15 @@ class KernelLog:
         self._descriptor = -1
         self._kills: list[tuple[float, int, bytes]] = []  # the time, and the process or its control group
 
-    def was_killed(self, pid: int, container: str = "") -> bool:
-        """Whether this process, or one of this container, has just been killed for memory."""
+    def was_killed(self, pid: int, container: str = "", age_s: float = float("inf")) -> bool:
+        """Whether this process, or one of this container, has just been killed for memory.
+
+        ``age_s`` are the seconds since the container was last started. An earlier kill has ended an earlier run.
+        """
         self._read()
         now = time.monotonic()
         return any(
-            (pid and victim == pid) or (container and container.encode() in group)
+            (pid and victim == pid) or (container and container.encode() in group and now - moment < age_s)
             for moment, victim, group in self._kills
             if now - moment < RECENT_S + DRIFT * now
         )

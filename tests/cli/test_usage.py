@@ -94,7 +94,7 @@ def test_a_global_option_after_the_command_takes_effect():
         ("app logs -t shop", "begins with its time"),
         ("app ps -a shop", "Stopped services are listed"),
         ("app up --remove-orphans", "no longer has"),
-        ("app up --force-recreate", "argosy app restart"),
+        ("app up --force-recreate", "argosy unit unload"),
         ("help", "'argosy --help'"),
         ("volume help list", "'argosy volume COMMAND --help'"),
         ("app list --context", "requires an argument"),

@@ -149,6 +149,26 @@ def test_a_hanging_engine_does_not_delay_the_kill_of_containers(
     assert deadline <= signals[signal.SIGKILL] < deadline + 0.05
 
 
+def test_the_guard_treats_each_run_of_a_container_as_new(
+    clock: Clock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A kept container can end and start again between two polls."""
+    guard = container_guard.Guard(str(tmp_path / "engine.sock"), str(tmp_path / "no-lease"), "m")
+    guard.running = {"db": FirstProcess(os.getpid(), "of an earlier process", signal.SIGTERM, ("/mnt/db",))}
+    guard.write_ended(["db"])
+    second = FirstProcess(os.getpid(), start_time(os.getpid()), signal.SIGTERM, ("/mnt/db",))
+    monkeypatch.setattr(guard, "_request", lambda *_: [{"Id": "db", "State": "running"}])
+    monkeypatch.setattr(guard, "_inspect", lambda _: second)
+    guard._poll_engine()
+    assert guard.running == {"db": second} and guard._exclusive() == ["db"]
+    clock.sleep(1)
+    signalled_at = clock.now
+    for _ in range(2):
+        guard.write_ended(["db"])
+        clock.sleep(1)
+    assert guard.ended == {"db": signalled_at}
+
+
 def test_the_guard_is_needed_while_a_container_may_start_or_run_unseen(tmp_path: Path) -> None:
     address = f"\0argosy-test-engine-{os.getpid()}"
     guard = container_guard.Guard(address, str(tmp_path / "lease"), "m")

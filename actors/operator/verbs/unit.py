@@ -220,6 +220,7 @@ NEWER_SETTINGS = Verb("unit.newer-settings", VersionArguments).answering(list[st
 RELOAD = Verb("unit.reload", UnitsArguments)
 DESTROY = Verb("unit.destroy", ChangeArguments).answering(either(Destroyed, bool))
 RELOAD_HERE = Verb("host.reload", UnitArguments)
+DISCARD_CONTAINER_HERE = Verb("host.discard-container", UnitArguments)
 LIST = Verb("unit.list", Arguments).answering(_rows)
 PAGE = Verb("unit.page", UnitPageArguments).answering(_page)
 FILES = Verb("unit.files", Arguments).answering(_files)

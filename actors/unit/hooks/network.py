@@ -64,8 +64,14 @@ class NetworkHook(Hook):
         if actor is None or not state.is_ready or state.engine_problem:
             raise NetworkError(state.engine_problem or state.reason or "it is being set up")
         wanted = msgspec.structs.replace(attachments.wanted_by(spec), unit=self.context.unit)
-        address: str = await turns.ask(actor, Attach(wanted), ATTACH_S_MAX + 2.0)
+        address: str = await turns.ask(actor, Attach(wanted, preferred=self._kept_address()), ATTACH_S_MAX + 2.0)
         return address
+
+    def _kept_address(self) -> str:
+        """Return the address of the container that this run may start again. The engine cannot give it another."""
+        workload = self.context.workload
+        kept = workload.handle.kept_container()
+        return kept.address if kept is not None and kept.is_for(workload.notes.hash, workload.notes.fence) else ""
 
     def complete(self, spec: UnitSpec, run: ContainerRun) -> ContainerRun:
         """Add the network settings to the container: those of its pod, of the engine, or of the private network.

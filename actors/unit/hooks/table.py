@@ -10,6 +10,7 @@ from .hook import Hook
 from .host_name import HostNameHook
 from .host_paths import HostPathsHook
 from .ingress import IngressHook
+from .kept_container import KeptContainerHook
 from .names import NamesHook
 from .network import NetworkHook
 from .ports import PortsHook
@@ -33,6 +34,7 @@ HOOKS: tuple[type[Hook], ...] = (
     IngressHook,
     StorageDaemonHook,
     HostNameHook,
+    KeptContainerHook,
     NetworkHook,
     StoreHook,
     NamesHook,

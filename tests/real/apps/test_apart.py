@@ -89,9 +89,13 @@ def holder_and_container(site: Site, clone: str) -> list[str]:
     return [holder, site.container(f"{clone}-web")[1]]
 
 
-def await_replacement(site: Site, clone: str, container: str) -> None:
-    wait_until("a new container", lambda: site.container(f"{clone}-web")[1] != container)
-    wait_until("its attempts", lambda: len(site.inside(f"{clone}-web", "cat", "/tmp/rounds").stdout) > 1)
+def await_next_run(site: Site, clone: str, last_start: str) -> None:
+    def rounds() -> int:
+        return len(site.inside(f"{clone}-web", "cat", "/tmp/rounds").stdout)
+
+    wait_until("a new run", lambda: site.start_of(f"{clone}-web") != last_start)
+    earlier_rounds = rounds()
+    wait_until("its attempts", lambda: rounds() > earlier_rounds + 1)
 
 
 def restart_docker(site: Site) -> None:
@@ -141,6 +145,7 @@ def test_restarting_containers_opens_no_seal_while_the_host_is_stopped(site: Sit
     if clone == "new":
         app(site, "clone", "shop", clone)
     containers = holder_and_container(site, clone)
+    last_start = site.start_of(f"{clone}-web")
     site.kill(1)
     try:
         site[1].run("docker", "restart", *containers)
@@ -148,18 +153,19 @@ def test_restarting_containers_opens_no_seal_while_the_host_is_stopped(site: Sit
         relay.await_mail()
     finally:
         site.start(1)
-    await_replacement(site, clone, containers[1])
+    await_next_run(site, clone, last_start)
     relay.await_mail()
     assert relay.senders == {"shop-web.service"}
     app(site, "remove", clone)
 
 
-def test_a_container_is_replaced_when_its_holder_is_restarted(site: Site, relay: Relay) -> None:
+def test_a_container_starts_again_when_its_holder_is_restarted(site: Site, relay: Relay) -> None:
     app(site, "clone", "shop", "copy")
     for count in (2, 1):  # both containers, and then only the holder
         containers = holder_and_container(site, "copy")
+        last_start = site.start_of("copy-web")
         site[1].run("docker", "restart", *containers[:count])
-        await_replacement(site, "copy", containers[1])
+        await_next_run(site, "copy", last_start)
     relay.await_mail()
     assert relay.senders == {"shop-web.service"}
     app(site, "remove", "copy")
@@ -168,6 +174,7 @@ def test_a_container_is_replaced_when_its_holder_is_restarted(site: Site, relay:
 def test_restarting_docker_opens_no_seal_while_the_host_is_stopped(site: Site, relay: Relay) -> None:
     app(site, "clone", "shop", "last")
     containers = [*holder_and_container(site, "last"), site.container("shop-web")[1]]
+    last_start = site.start_of("last-web")
     site.kill(1)
     try:
         restart_docker(site)
@@ -176,6 +183,6 @@ def test_restarting_docker_opens_no_seal_while_the_host_is_stopped(site: Site, r
         relay.await_mail()
     finally:
         site.start(1)
-    await_replacement(site, "last", containers[1])
+    await_next_run(site, "last", last_start)
     relay.await_mail()
     assert relay.senders == {"shop-web.service"}

@@ -147,9 +147,6 @@ def test_a_service_starts_right_after_its_network_was_pruned(site, keep):
 
 
 def test_a_stopped_service_keeps_its_volume_and_never_starts_on_an_empty_one(site, keep):
-    def containers(label: str) -> str:
-        return site[1].ok("docker", "ps", "-aq", f"--filter=label={label}=keep-app.service")
-
     def state() -> str:
         return next(row["state"] for row in site.json("volume", "list") if row["volume"] == "keep.data")
 
@@ -162,7 +159,7 @@ def test_a_stopped_service_keeps_its_volume_and_never_starts_on_an_empty_one(sit
         assert keep.containers() == {}
 
     keep.run(0, "stop")
-    wait_until("its container is gone", lambda: not containers("argosy.unit"))
+    wait_until("its container has stopped", lambda: keep.containers() == {})
     site[1].ok("docker", "volume", "prune", "--force")
     keep.run(0, "start")
     assert keep.read("app", "cat /data/rows") == "production"
@@ -178,4 +175,4 @@ def test_a_stopped_service_keeps_its_volume_and_never_starts_on_an_empty_one(sit
     assert keep.read("app", "ls -A /data") == ""
     wait_until("no problem", lambda: not [key for key in problems(site) if "volume-missing" in key])
     keep.run(0, "remove")
-    assert containers("argosy.anchor.unit") == ""
+    assert site[1].ok("docker", "ps", "-aq", "--filter=label=argosy.anchor.unit=keep-app.service") == ""

@@ -119,10 +119,10 @@ def test_no_acknowledged_order_is_lost(tmp_path: Path) -> None:
         with customers.ordering():
             rename_database(shop)
         customers.check(visits=1002)
-        redis = shop.containers()["redis"]
+        last_start = site.start_of("shop-redis")
         with customers.ordering():
             shop.run(0, "restart")
-        assert shop.containers()["redis"] != redis
+        assert site.start_of("shop-redis") != last_start
         customers.check(visits=1003)
 
         shop.read("database", "pgbench -U postgres -i -s 2 postgres")

@@ -65,7 +65,7 @@ def test_peers_meet_and_mounts_keep_their_meaning(tmp_path: Path) -> None:
         assert "t0 $" not in site.ok("unit", "cat", "peers-store")
         script = "touch /data/kept /empty/written && cat /token /run/secrets/unused && stat -c %u:%a /tls.key"
         assert site.inside("peers-store", "sh", "-c", script).stdout == "t0 $ken\n70:600\n"
-        old = site.container("peers-store")[1]
+        last_start = site.start_of("peers-store")
         site.ok("unit", "restart", "peers-store")
-        wait_until("a new container", lambda: site.container("peers-store")[1] != old)
+        wait_until("a new run", lambda: site.start_of("peers-store") != last_start)
         assert site.inside("peers-store", "ls", "/data").stdout == "kept\n"

@@ -155,6 +155,11 @@ class Site(Apart):
 
         return wait_until(f"a container of {unit}", find)
 
+    def start_of(self, unit: str) -> str:
+        """When a unit's container was last started, as soon as one runs. This tells the runs of a kept one apart."""
+        machine, container = self.container(unit)
+        return machine.ok("docker", "inspect", "--format={{.State.StartedAt}}", container).strip()
+
     def inside(self, unit: str, *words: str, seconds: float = PATIENCE_S) -> subprocess.CompletedProcess[str]:
         """Run a program in a unit's container."""
         machine, container = self.container(unit)

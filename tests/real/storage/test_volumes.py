@@ -151,10 +151,10 @@ def test_postgresql_keeps_its_commits_through_a_drain_a_broken_mount_and_a_power
     home, _ = _sql(site, "insert into t values (2)", first)
     site.ok("machine", "undrain", f"h{first}")
 
-    before = site.container(DB)[1]
+    before = site.start_of(DB)
     client = json.loads(site[home].ok("sh", "-c", "cat /run/argosy-mounts/*/shop*/client/client.json"))
     site[home].ok("ceph", "-c", str(ceph_config(site, home)), "osd", "blocklist", "add", client["address"])
-    wait_until("a new container", lambda: site.container(DB)[1] != before)
+    wait_until("a new run", lambda: site.start_of(DB) != before)
     assert _sql(site, "insert into t values (3)")[0] == home
 
     await_storage(site)

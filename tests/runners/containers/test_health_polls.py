@@ -24,6 +24,8 @@ def test_a_check_is_due_one_interval_after_the_start_or_the_last_check() -> None
     assert check_due({"Status": "starting", "Log": []}, {"Interval": 2 * 10**9}) == 102.5
     failed = [{"End": "1970-01-01T01:02:00+01:00"}]
     assert check_due({"Status": "starting", "Log": failed}, {"Interval": 2 * 10**9}) == 122.0
+    of_last_run = [{"End": "1970-01-01T00:01:00Z"}]
+    assert check_due({"Status": "starting", "Log": of_last_run}, {"Interval": 2 * 10**9}) == 102.5
     assert not check_due({"Status": "healthy", "Log": failed}, {})
     assert not check_due({"Status": "starting", "Log": [{}]}, {})
 

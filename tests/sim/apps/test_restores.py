@@ -29,6 +29,7 @@ from fleet.volumes.operations import RUNNING_MAX
 from kernel.backups import Snapshot
 from kernel.errors import ArgosyError, Failed
 from kernel.ports import VolumeError
+from runners.sim.processes import SimHandle
 from runners.sim.volumes import SimVolumes
 
 from ..files.site import act_as, give_engine, open_site, stored, until
@@ -121,6 +122,19 @@ def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> 
     case.run()
     assert seen == [("running", [b"present"] * len(NAMES) + [b"saved"] * len(NAMES))]
     case.await_running_with(b"saved")
+
+
+def test_a_service_without_volumes_loses_its_container_only_at_the_switch(
+    case: Case, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    discarded: list[str] = []
+    monkeypatch.setattr(SimHandle, "discard_container", lambda handle: discarded.append(handle._unit))
+    give_engine(case.shell, case.shell.fleet.machines[1])
+    case.back_up(FILES | {"web": container("1", "[Container]\nPidsLimit=100\n")})
+    case.before(verbs.SWITCH, lambda: discarded.append("the switch"))
+    case.request()
+    case.run()
+    assert discarded == ["the switch", "shop-web.service"]
 
 
 @pytest.mark.parametrize("is_removed", [False, True])

@@ -15,11 +15,6 @@ def declare(monkeypatch: pytest.MonkeyPatch, *paths: str) -> None:
     monkeypatch.setattr("cli.images.volumes._ask", lambda *_: Declared(list(paths)))
 
 
-def test_the_plan_says_once_what_a_restart_loses(shop: Author) -> None:
-    shop.write(web="", worker="")
-    assert shop.run(1, "plan").count("outside its volumes") == 1
-
-
 @pytest.mark.parametrize("mounts", [[], ["/data"]])
 def test_one_replica_keeps_the_volume(shop: Author, monkeypatch: pytest.MonkeyPatch, mounts: list[str]) -> None:
     declare(monkeypatch, "/data")

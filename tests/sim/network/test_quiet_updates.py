@@ -53,14 +53,24 @@ def restart_host(site: Connected, machine: str) -> None:
     site.world.run(3)
 
 
-def attach(site: Connected, wanted: Attachment) -> str:
-    future = site.machine(site.where(WEB)).host.system.find("attachments").ask(Attach(wanted), block=False)
+def attach(site: Connected, wanted: Attachment, preferred: str = "") -> str:
+    actor = site.machine(site.where(WEB)).host.system.find("attachments")
+    future = actor.ask(Attach(wanted, preferred=preferred), block=False)
     site.wait(lambda: future.done)
     return future.get()
 
 
 def attachment_of(site: Connected, unit: str) -> Attachment:
     return next(one for one in site.containers(site.where(unit)) if one.unit == f"{unit}.service")
+
+
+def test_only_the_last_holder_of_a_free_address_gets_it_back_for_its_kept_container(site: Connected) -> None:
+    own = replace(attachment_of(site, WEB), unit="shop-kept.service", address="", networks=())
+    first = attach(site, own)
+    site.machine(site.where(WEB)).host.system.find("attachments").offer(Detach(own.unit))
+    site.world.run(LINGER_S + 1)
+    assert attach(site, replace(own, unit="shop-other.service"), preferred=first) != first
+    assert attach(site, own, preferred=first) == first
 
 
 def test_updating_a_service_that_nobody_calls_changes_no_rules_or_names(site: Connected) -> None:

@@ -22,6 +22,7 @@ from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.backups import storage
 from fleet.backups.manifest import Inventory
 from fleet.backups.tasks import RESUME_S
+from fleet.container.kept import is_kept
 from fleet.files.records import SECRET_VERSIONS, Offer
 from fleet.images import names as image_names
 from fleet.records import (
@@ -59,6 +60,7 @@ from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...hold import is_being_rebuilt
 from ...verbs import deploy as deploy_verbs
+from ...verbs import unit as unit_verbs
 from ...verbs.app import AppArguments
 from ...verbs.app_backup import (
     CheckArguments,
@@ -422,6 +424,25 @@ async def switch(call: Call, args: SwitchArguments) -> None:
     changes = [request_change, *window_changes, *operation_changes]
     for batch in batches(changes, lambda _: 0, _SWITCH_BATCH, 1):
         await _commit(call, args.name, [guard for guard, _ in batch], [write for _, write in batch])
+    await _discard_containers(call, args.name)
+
+
+async def _discard_containers(call: Call, name: str) -> None:
+    """Have the machines remove an application's stopped containers, whose files may be newer than the restored data.
+
+    A machine that does not answer fails no restore. The users of the restored volumes are placed anew in any case.
+    """
+    fleet = call.fleet
+    known = fleet.stored_units()
+    units = stored_units(fleet, name) if key_of(APPS, name) in fleet.items(APPS) else []
+    requests = [
+        (machine, unit_verbs.DISCARD_CONTAINER_HERE(unit))
+        for unit in units
+        if (spec := known.spec(unit)) is not None and is_kept(spec)
+        for machine in fleet.states_of(unit)
+    ]
+    if requests:
+        await call.on_all(requests)
 
 
 def _let_proceed(fleet: FleetMirror, operation_ids: list[str]) -> list[tuple[commands.Compare, commands.Operation]]:

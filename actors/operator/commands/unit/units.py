@@ -18,6 +18,7 @@ from kernel.errors import Failed, Missing
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits, new_record
+from ....unit.hooks.kept_container import DiscardContainer
 from ....unit.messages import Reload
 from ..._changes.admission import admit
 from ..._changes.edits import (
@@ -285,3 +286,8 @@ def reload_here(call: Call, args: UnitArguments) -> bool:
     """Reload a unit on this machine."""
     call.supervisor(args.unit).tell(Reload())
     return True
+
+
+def discard_container_here(call: Call, args: UnitArguments) -> None:
+    """Remove the container that a stopped unit keeps on this machine."""
+    call.supervisor(args.unit).tell(DiscardContainer())

@@ -82,14 +82,14 @@ def test_that_holds_for_long_and_combined_faults(servers, name):
     compare(servers, table.THOROUGH[name])
 
 
-def test_only_compose_keeps_files_outside_volumes_through_a_crash(servers):
+def test_both_keep_files_outside_volumes_through_a_crash(servers):
     def keeps_a_file(server):
         server.shell("web", "touch /scratch")
         server.end("web")
         await_repair(server)
         return "scratch" in server.shell("web", "ls /").split()
 
-    assert on_both(servers, keeps_a_file) == [True, False]
+    assert on_both(servers, keeps_a_file) == [True, True]
 
 
 def test_the_manual_gives_the_reason_for_each_exception():

@@ -55,11 +55,6 @@ REASONS = (
     Reason("A start needs the machine's lease.", r"HostConfig\.RestartPolicy\.Name", ".* -> no", "`Restart=`"),
     Reason("A service must return after a failover.", "reboot: runs", "changed -> kept", "a reboot without a restart"),
     Reason(
-        "A restart is the same on this machine as on another.",
-        rf"{_LATER}({_IDENTITY}|file /tmp/.*|file /m/rules)",
-        documented_as="Every start creates a new container",
-    ),
-    Reason(
         "At a second start, runc gives a tmpfs the mode of the folder that the first has left.",
         f"{_LATER}owner /m/(long|memory|small)",
         "changed -> kept",

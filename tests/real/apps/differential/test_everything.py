@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -75,8 +76,10 @@ def test_a_service_runs_after_docker_restart_and_is_not_healthy_after_docker_sto
     for service in ("plain", "stored", "plain"):
         machine, container = site.container(f"twins-{service}")
         name = twins.read(service, "hostname")
+        since = f"--since={time.time():.6f}"
         machine.ok("docker", "restart", container)
-        wait_until("a new container", lambda: site.container(f"twins-{service}")[1] != container)
+        starts = ("docker", "events", since, "--until=0s", f"--filter=container={container}", "--filter=event=start")
+        wait_until("a start by Docker and one by Argosy", lambda: len(machine.ok(*starts).splitlines()) == 2)
         assert twins.read("named", f"timeout 5 wget -qO- http://$(probe lookup {service})/hostname") == name
     wait_until("a healthy application", lambda: twins.status()["state"] == "running")
 

@@ -66,7 +66,7 @@ def is_named(difference: Difference, plan: str, touched: Collection[str], argosy
         case ["variable", name], None, _ if name.startswith(("ARGOSY_", "INVOCATION_ID")):
             line = r"invocation-id and variables named argosy-\*"
         case ["file", path], _, None if is_new and path.startswith(("/tmp/", "/m/memory/")):
-            line = "each restart loses what a container has written outside its volumes"
+            line = rf"-{service}@?\.service +(update|create)"  # Only a changed service gets a new container.
         case ["file", path], _, None if path.startswith("/m/unnamed/"):
             line = rf"-{service}\.service leaves its data behind .* at /m/unnamed instead"
         case ["file", "/m/code/both"], _, str(written) if "@" in written:

@@ -11,7 +11,7 @@ from fleet.apps.notes import digest_of
 from ....mock_session import mock_session
 from .desk import open_desk
 
-RESTARTS = "each restart loses what a container has written"
+VARIABLES = "containers also get INVOCATION_ID"
 WARNING = "127.0.0.1 is reachable only from the machine"
 
 
@@ -29,7 +29,7 @@ def test_old_notes_are_left_out_unless_everything_is_asked_for(desk):
     assert notes == ["note: web: environment: stored as secrets: API_TOKEN, DB_PASSWORD"]
     for command in ("app plan .", "app deploy . --verbose", "app deploy . --json"):
         output = desk.run(command)
-        assert RESTARTS in output and WARNING in output
+        assert VARIABLES in output and WARNING in output
 
 
 def test_a_service_that_gains_or_loses_replicas_is_neither_removed_nor_new(desk):
