@@ -5,17 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ...container.database_ports import BYPASS, exposed_database
+from ...version import is_older
 from .. import database_ports
 from ..replicas import instance_spec
 from .comparison import Comparison
 from .harm import Harm
 
 KIND = "open-database"
+#: Earlier versions cannot deploy an application that has stored an answer, so nobody is asked during an upgrade.
+_SINCE = "0.12.0"
 
 
 def find(compared: Comparison) -> Iterator[Harm]:
     """Yield a harm for each such port of a Compose file. Only an administrator can decide on it."""
-    if not compared.is_administrator or compared.reading is None or compared.reading.kind == "units":
+    reading = compared.reading
+    if not compared.is_administrator or reading is None or reading.kind == "units" or is_older(reading.version, _SINCE):
         return
     for unit, part in compared.new.parts.items():
         if part.units and "PublishPort" in part.content:

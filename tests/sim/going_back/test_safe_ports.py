@@ -116,3 +116,9 @@ def test_an_operator_closes_a_protected_port_and_is_not_asked_about_a_database(o
         owner.run("app rollback shop --to 1")
     assert owner.site.answers_on(DATABASE_PORT) and not owner.site.answers_on(PORT)
     assert (owner.visit(), owner.visit(OFFICE)) == (403, 200)
+
+
+def test_nobody_is_asked_until_all_machines_are_upgraded(owner, monkeypatch):
+    deploy_as_before(owner, DB)
+    monkeypatch.setattr("cli.apps.loading.machine_versions", lambda session: {"m1": "0.11.0"})
+    assert not deploy_in_terminal(owner, answer=True) and owner.site.answers_on(DATABASE_PORT)

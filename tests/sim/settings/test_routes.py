@@ -144,5 +144,5 @@ def test_ports_that_are_closed_by_default_can_still_get_routes(shop):
     shop.run(0, "deploy")
     assert "1 applied" in apply(shop, ["web=shop.test"], *CONSENT)
     assert "nothing to change" in shop.run(0, "plan")
-    said = apply(shop, ["web=shop.test", "db=tcp:5432"], *CONSENT, status=1)
-    assert "only the Compose file tells why port 5432 is bound" in said and "--route db=tcp:5432" in said
+    said = apply(shop, ["web=shop.test", "db=tcp:5432"], *CONSENT)
+    assert "pending: only the Compose file tells why port 5432 is bound" in said and "--route db=tcp:5432" in said
