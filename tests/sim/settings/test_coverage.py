@@ -246,6 +246,6 @@ def test_the_planner_uses_every_verb_that_is_listed_as_applied():
 
 
 def test_every_kind_of_stored_choice_is_exported_or_left_out():
-    """A deployment finds the networks of other applications by itself, and no option keeps a database's port open."""
+    """A deployment finds the networks of other applications by itself, and answers to its questions have no option."""
     exported = {Kind.ROUTE, Kind.OMISSION, Kind.HEALING, Kind.CLOSED_PORT}
-    assert set(Kind) == exported | {Kind.NETWORK, Kind.DATABASE_PORT}
+    assert set(Kind) == exported | {Kind.NETWORK, Kind.DATABASE_PORT, Kind.LIVE_FILES}
