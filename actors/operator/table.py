@@ -288,7 +288,7 @@ _ROWS = (
     _define(app_backup_verbs.CHANGES, ADMINISTER, app_exports.show_changes, is_logged=False),
     _define(app_backup_verbs.NOTE_HISTORY, ADMINISTER, _backup_histories.note_history, is_logged=False),
     _define(app_backup_verbs.NOTE_RELEASE_BACKUP, ADMINISTER, release_backups.note_backup, is_logged=False),
-    _define(app_backup_verbs.READ_FILE, ADMINISTER, app_exports.read_file, is_logged=False),
+    _define(app_backup_verbs.READ_FILE, OPERATE, app_exports.read_file, is_logged=False),
     _define(app_backup_verbs.READ_LAYER, ADMINISTER, app_exports.read_layer, is_logged=False),
     _define(app_backup_verbs.READ_SECRET, ADMINISTER, app_exports.read_secret),
     _define(app_backup_verbs.TAKE_MOMENT, ADMINISTER, backup_moments.take, is_logged=False),

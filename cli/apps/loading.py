@@ -21,6 +21,7 @@ from fleet.apps.harms.evidence import Evidence
 from fleet.apps.notes import digests_of
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Provenance, Reading
+from fleet.compose.local_mounts import MissingFileError
 from fleet.unitfile.container.private_values import is_their_secret
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
@@ -42,6 +43,7 @@ from .consent import Consent
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .deployed import lost_isolation, networks_to_join, read_deployed, read_waiting
 from .folder import Units, read_folder, units_of
+from .local_files import Review
 
 #: A note that every Compose project gets, about a difference from Docker Compose.
 _VARIABLES = Note("", "containers also get INVOCATION_ID and variables named ARGOSY_*")
@@ -88,7 +90,7 @@ def _read_project(
     """Translate the Compose file at ``path``, or read its unit files. Raise :class:`ProjectError` on bad input."""
     if files or compose_file(path) is not None:
         translate = read_translator(path, name, profiles, files, env_files, adopt_routes=adopt_routes, changes=changes)
-        project = translate()  # This first translation reports errors in the file without contacting the cluster.
+        project = _first_translation(session, translate)
         if session is not None:
             project = _for_cluster(session, translate, project, is_named=bool(name))
             project = msgspec.structs.replace(project, notes=[*project.notes, *lost_isolation(session, project)])
@@ -110,6 +112,16 @@ def _read_project(
                 msgspec.structs.replace(project, reading=Reading("units", FIRST_TRANSLATION)), FIRST_TRANSLATION
             )
     return project
+
+
+def _first_translation(session: ClientSession | None, translate: Translator) -> Project:
+    """Report errors in the file without contacting the cluster, unless that may have a mounted file that is missing."""
+    try:
+        return translate()
+    except MissingFileError as error:
+        if session is None:
+            raise
+        return translate(deployed=read_deployed(session, error.application))
 
 
 def _for_cluster(session: ClientSession, translate: Translator, project: Project, is_named: bool) -> Project:
@@ -217,6 +229,7 @@ def prepare_release(
     consent = consent or Consent()
     commit = None if dry_run else commit_of(Path(project.directory))  # The tree may change during a build.
     shipment = Shipment(project.name)
+    review = Review(session, project, shipment)
     sources: dict[str, str] = {}
     with ExitStack() as built_images:
         files = fix_images(
@@ -242,6 +255,7 @@ def prepare_release(
     # The notes about edits are left out of this, because they are news even if they read as before.
     lasting = [*project.notes, *data_notes, *(Note("", "", topic=volume) for volume in imports)]
     synced = edits.by_volume(files, shipment.synced)
+    data_notes += review.notes
     data_notes += edits.notes(session, project.name, synced)
     data_notes += edits.written_notes(session, project.name, files)
     secret_values = {scoped(project.name, name): value for name, value in project.secrets.items()}
@@ -266,7 +280,12 @@ def prepare_release(
             provenance=Provenance(
                 commit, digests_of(lasting), project.invocation, unset=unset_use.to_record(project.unset)
             ),
-            evidence=Evidence(unset=project.unset, image_uids=uids, private_values=private_values if is_plan else {}),
+            evidence=Evidence(
+                local_changes=tuple(review.changes),
+                unset=project.unset,
+                image_uids=uids,
+                private_values=private_values if is_plan else {},
+            ),
             accepted=tuple(consent.accepted),
             kept=project.kept,
         )

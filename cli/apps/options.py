@@ -32,13 +32,15 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
     included: tuple[str, ...] = ()
     healed: tuple[str, ...] = ()
     unhealed: tuple[str, ...] = ()
+    kept_mounts: tuple[str, ...] = ()
+    released_mounts: tuple[str, ...] = ()
     closed_ports: tuple[str, ...] = ()
     opened_ports: tuple[str, ...] = ()
     ended_profiles: tuple[str, ...] = ()
 
     def changes(self) -> Changes:
         """Return the changes to the stored choices, or exit with an error if two options contradict each other."""
-        from fleet.apps import stored_routes
+        from fleet.apps import local_mounts, stored_routes
         from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
 
         added: list[Choice] = []
@@ -53,6 +55,8 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
         removed += ((Kind.OMISSION.value, service) for service in self.included)
         added += (Choice(Kind.HEALING, service) for service in self.healed)
         removed += ((Kind.HEALING.value, service) for service in self.unhealed)
+        added += map(local_mounts.keep_live, self.kept_mounts)
+        removed += (local_mounts.keep_live(mount).key for mount in self.released_mounts)
         added += (_closed_port("--close-port", option) for option in self.closed_ports)
         removed += (_closed_port("--no-close-port", option).key for option in self.opened_ports)
         keys = [*(choice.key for choice in set(added)), *set(removed)]

@@ -59,6 +59,13 @@ def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "SERVICE=PORT",
             "Stop publishing a container's port, like db=5432 or media=1900/udp, in this and later deployments.",
         ),
+        ("--no-keep-live", "released_mounts", "MOUNT", "Undo --keep-live for a mount."),
+        (
+            "--keep-live",
+            "kept_mounts",
+            "MOUNT",
+            "Never let untracked local files change the live ones of a writable mount, like ./data.",
+        ),
         ("--no-heal", "unhealed", "SERVICE", "Undo --heal for a service."),
         ("--heal", "healed", "SERVICE", "Replace a service's container when it becomes unhealthy, from now on."),
         ("--no-omit", "included", "SERVICE", "Run a service again that --omit has left out."),

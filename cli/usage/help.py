@@ -28,7 +28,8 @@ COMMAND_SECTIONS = {
 _PROJECT_SECTIONS = {
     "The project": "--file --env-file --profile --no-profile --name --cluster --clone --preview --pull --push",
     "Choices that later deployments keep": (
-        "--route --no-route --omit --no-omit --heal --no-heal --close-port --no-close-port --adopt-routes"
+        "--route --no-route --omit --no-omit --heal --no-heal --close-port --no-close-port --adopt-routes "
+        "--keep-live --no-keep-live"
     ),
     "Precautions": (
         "--rehearse --test --backup --no-backup --maintenance --no-snapshot --allow-incompatible-data "

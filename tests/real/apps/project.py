@@ -28,6 +28,11 @@ class Project:
         self.variables = variables
         shutil.copytree(Path(__file__).with_name("projects") / source, self.folder)
 
+    def track_files(self) -> None:
+        """Let Git track the present files, so that their edits are shipped without a question."""
+        for words in (["init"], ["add", "--all"]):
+            subprocess.run(["git", *words], cwd=self.folder, check=True, capture_output=True)
+
     def start(self, verb: str, *options: str, **variables: str) -> subprocess.Popen[str]:
         """Start ``argosy app VERB`` for the folder; its output and its errors go to one pipe, unless the output is JSON."""
         own = {

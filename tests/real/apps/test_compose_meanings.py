@@ -79,6 +79,7 @@ def test_edits_arrive_and_roll_back_around_what_the_service_has_written(site: Si
     config, show = project.folder / "config", "cd /app/config; for f in $(ls -A); do echo $f $(cat $f); done"
     for name in ("both", "old"):
         (config / name).write_text("first")
+    project.track_files()
     project.deploy()
     project.read("app", "cd /app/config; echo service | tee both own")
     assert "nothing to change" in project.run(0, "plan")
@@ -100,8 +101,28 @@ def test_edits_arrive_and_roll_back_around_what_the_service_has_written(site: Si
     assert project.read("app", show) == before.replace("both service", "both first")
 
 
+def test_the_data_of_a_local_run_replaces_no_live_data(site: Site) -> None:
+    project = Project(site, "config-folder", "local-run")
+    config = project.folder / "config"
+    (project.folder / ".gitignore").write_text("*.json")
+    (config / "users.json").write_text("real")
+    project.track_files()
+    project.deploy()
+    (config / "users.json").unlink()
+    assert "nothing to change" in project.deploy()
+    for name in ("app.ini", "users.json", "page.json"):
+        (config / name).write_text("local")
+    assert "add page.json; replace users.json" in project.run(1, "deploy")
+    project.run(0, "remove")
+    assert "add page.json; replace users.json" in project.run(1, "deploy")
+    project.deploy("--keep-live", "./config")
+    assert project.read("app", "cd /app/config; grep '' app.ini *.json").split() == ["app.ini:local", "users.json:real"]
+    assert "nothing to change" in project.deploy()
+
+
 def test_a_failed_job_leaves_none_of_its_files_to_the_running_service(site: Site) -> None:
     project = Project(site, "migrated")
+    project.track_files()
     project.run(1, "deploy")
     (project.folder / "code/migrate").write_text("exit 0")
     project.deploy()
@@ -133,6 +154,7 @@ def test_a_failure_keeps_its_own_words_and_a_removal_leaves_nothing(site: Site) 
 
 def test_new_files_stay_until_the_service_that_has_old_ones_is_replaced(site: Site) -> None:
     project = Project(site, "migrated", "restarted")
+    project.track_files()
     with (project.folder / "compose.yaml").open("a") as file:
         file.write('  old: {image: "localhost/box:1", volumes: ["./code:/code"], profiles: [old]}\n')
     (project.folder / "code/migrate").write_text("exit 0")
@@ -147,6 +169,7 @@ def test_new_files_stay_until_the_service_that_has_old_ones_is_replaced(site: Si
 
 def test_new_code_runs_although_its_folder_covers_the_image(site: Site) -> None:
     project = Project(site, "code-mount")
+    project.track_files()
     project.deploy()
     (project.folder / "version").write_text("two")
     project.deploy()
@@ -161,6 +184,7 @@ def test_an_entrypoint_may_change_the_owner_of_a_mounted_file(site: Site) -> Non
 
 def test_a_mounted_file_gets_edits_until_the_service_writes_it(site: Site) -> None:
     project, target = Project(site, "chown-file", "written-file"), "/opt/app/local.ini"
+    project.track_files()
 
     def deploy(text: str) -> str:
         (project.folder / "local.ini").write_text(f"{text}\n")
@@ -305,6 +329,7 @@ def test_a_snapshot_does_not_show_a_private_file(site: Site) -> None:
         return b"".join(bz2.decompress(one[one.index(b"BZh9") :]) if b"BZh9" in one else one for one in stored)
 
     project = Project(site, "earlier", "private")
+    project.track_files()
     config = project.folder / "data/config.php"
     for marker, mode in (("PUBLIC-MARKER", 0o644), ("PRIVATE-MARKER", 0o600)):
         config.write_text(marker)

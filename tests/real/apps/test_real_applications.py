@@ -54,6 +54,7 @@ def test_powerdns_with_postgresql(site: Site) -> None:
         return site.client.run(str(BUSYBOX), "nslookup", "-type=a", name, f"{site[1].address}:5353").stdout
 
     project = Project(site, "powerdns", API_KEY="first-key")
+    project.track_files()
     (project.folder / "schema.sql").write_text(site[1].ok("docker", "run", "--rm", SERVERS.name, "cat", SCHEMA))
     project.deploy()
     assert "first.test" in add_zone("one.test.", "192.0.2.1", "first-key")
@@ -82,6 +83,7 @@ def test_fossil_with_sqlite(site: Site) -> None:
         return fetch(site, "8080/raw?ci=trunk&filename=notes").split()
 
     project, repository = Project(site, "fossil"), str(site.folder / "fossil-backups")
+    project.track_files()
     (project.folder / "data").mkdir()
     project.deploy()
     assert "FirstMenu" in fetch(site, "8080/timeline")

@@ -64,9 +64,9 @@ WEB, SCANS = "bank-web.service", "bank.scans"
 DB, DATA, UPLOADS = "bank-db.service", "bank.data", "bank.uploads-dir"
 
 
-def deploy(site: Site, statement: str) -> None:
+def deploy(site: Site, statement: str, *options: str) -> None:
     (site.folder / "bank/compose.yaml").write_text(COMPOSE.replace("STATEMENT", statement))
-    site.ok("app", "deploy", str(site.folder / "bank"))
+    site.ok("app", "deploy", str(site.folder / "bank"), *options)
 
 
 def shell(site: Site, script: str) -> str:
@@ -134,7 +134,7 @@ def test_a_database_is_converted_migrated_backed_up_and_converted_back(site: Sit
     scans = [name for name in site.inside(WEB, "ls", "/scans").stdout.split() if name.isdigit()]
     assert 3 <= rows(site, "scans") < uploads and len(scans) - rows(site, "scans") in (0, 1)
     (site.folder / "bank/uploads/picture").write_text("edited")  # the backup knows that the service has not written it
-    deploy(site, "delete from t")
+    deploy(site, "delete from t", "--accept", "local-files")
     assert shell(site, "cat /uploads/picture") == "edited"
 
     assert "its data from before a restore" in site.argosy("volume", "localize", DATA).stderr

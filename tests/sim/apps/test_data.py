@@ -354,7 +354,7 @@ def test_an_application_of_an_earlier_release_is_deployed_from_anywhere(shop: Au
     shop.deploy()
     shop.shell.relay = shop.shell.ask
     write_site(shop, tmp_path / "runner/deploy", "rewritten")
-    assert "release 2 of deploy is live" in shop.deploy()
+    assert "release 2 of deploy is live" in shop.deploy("--keep-live", "./data")
 
 
 def test_the_only_service_can_be_renamed_but_not_replaced(shop: Author, tmp_path: Path) -> None:

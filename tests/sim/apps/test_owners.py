@@ -65,7 +65,7 @@ def test_an_upgrade_restarts_nothing_and_a_file_gets_its_owner_with_the_next_res
     assert "nothing to change" in plan
     assert "4000 may be unable to write to ./settings.json; it gets its owner with your next edit" in plan
     (desk.folder / "settings.json").write_text("[]")
-    assert "unable" not in desk.run("app deploy .")
+    assert "unable" not in desk.run("app deploy . --accept local-files")
     assert owners() == (-1, 4000)
 
 
