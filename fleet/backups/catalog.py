@@ -258,11 +258,20 @@ def _kept(backups: Sequence[AppBackup], policy: Policy, now: float) -> set[int]:
     regular = [number for number, one in enumerate(backups) if not one.before_release]
     positions = backup_policy.kept([_candidate(backups[number]) for number in regular], policy)
     kept = {regular[position] for position in positions}
-    since = now - max(policy.daily, RELEASE_BACKUP_DAYS) * 86400
-    recent = [number for number, one in enumerate(backups) if one.before_release and one.time > since]
-    kept.update(recent[-RELEASE_BACKUPS_KEPT:])
+    days = max(policy.daily, RELEASE_BACKUP_DAYS)
+    kept.update(_recent_before_releases(dict(enumerate(backups)), now - days * 86400))
+    # As with regular backups, a marked one displaces no unmarked one. So those do not age during a failed migration.
+    unmarked = {number: one for number, one in enumerate(backups) if not one.failed_migration}
+    if unmarked:
+        kept.update(_recent_before_releases(unmarked, unmarked[max(unmarked)].time - days * 86400))
     # The newest backup and the newest safe one stay, whatever has made them.
     return kept | backup_policy.kept([_candidate(one) for one in backups], Policy(keep=1))
+
+
+def _recent_before_releases(backups: Mapping[int, AppBackup], since: float) -> list[int]:
+    """Return the positions of the last backups that releases have made since a time."""
+    recent = [number for number, one in backups.items() if one.before_release and one.time > since]
+    return recent[-RELEASE_BACKUPS_KEPT:]
 
 
 def takeover(snapshots: Sequence[Snapshot], application: str, policy: Policy, now: float) -> backup_policy.Takeover:

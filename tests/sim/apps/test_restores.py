@@ -212,7 +212,8 @@ def test_a_data_rollback_ignores_the_repository_of_a_volume_named_data(case: Cas
     case.await_running_with(b"saved")
 
 
-def test_deploy_with_backup_releases_only_after_a_new_backup(case: Case, tmp_path: Path) -> None:
+def test_during_an_upgrade_the_client_deploys_only_after_a_new_backup(case: Case, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("cli.commands.app.why_off", lambda *_: "a voter has the earlier version")
     shell = case.shell
     outcome = "failed"
     case.back_up(FILES)

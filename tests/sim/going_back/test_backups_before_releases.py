@@ -207,6 +207,14 @@ def test_they_push_out_no_other_backups_and_expire_by_themselves(owner):
     assert backups(owner) == [0, 0]
 
 
+def test_they_do_not_expire_while_a_migration_has_left_the_data_damaged(owner):
+    owner.deploy()
+    owner.deploy("--maintenance", flaw=project.TEARS)
+    owner.wait_days(catalog.RELEASE_BACKUP_DAYS + 1)
+    owner.back_up()
+    assert backups(owner) == [0, 2, 3, 0]
+
+
 def test_a_release_that_adds_a_service_with_a_new_volume_gets_its_backup(owner):
     prepare_next_image(owner)
     file = owner.folder / "shop/compose.yaml"

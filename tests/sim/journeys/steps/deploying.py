@@ -142,6 +142,12 @@ class Deploy(Step, frozen=True):
         image = project.image_of(model.version, flaw)
         return Release(image, model.web, routes, omits, heals, not routes, closes), options
 
+    def _backup_options(self, model: Model) -> list[str]:
+        """Return the options that get the wanted backup, or none. Local volumes get one by default."""
+        if self.backup and model.has_repository:
+            return flags(backup=ROWS in model.replicated or self.maintenance)
+        return flags(no_backup=bool(model.backups))
+
     def _deploy(self, user: User, flaw: str) -> Outcome:
         model = user.model
         wanted, options = self._choose(model, flaw)
@@ -150,7 +156,7 @@ class Deploy(Step, frozen=True):
             options += ["--adopt-path", HOST_PATH]
         if self.rehearse and model.is_adopted and model.is_running:
             options += ["--rehearse", *TEST]
-        options += flags(maintenance=self.maintenance, backup=self.backup and model.has_repository)
+        options += [*flags(maintenance=self.maintenance), *self._backup_options(model)]
         unchanged = {name: route for name, route in model.live.routes.items() if wanted.routes.get(name) == route}
         user.guarded = Release(routes=unchanged, closes_database=model.live.closes_database and wanted.closes_database)
         if self.maintenance and not flaw and not model.is_held:
