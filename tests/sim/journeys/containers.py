@@ -40,6 +40,7 @@ class Container:
     unit: str
     number: int  # tells the runs apart
     secrets: tuple[bytes, ...]
+    variables: tuple[str, ...]
 
 
 class Containers:
@@ -151,6 +152,7 @@ class Containers:
             unit=unit,
             number=self.starts.total(),
             secrets=tuple(value for _, value in command.secrets),
+            variables=tuple(command.create["Env"]),
         )
         for source in container.mounts.values():
             if not REPLICATED.match(source):

@@ -32,7 +32,8 @@ def test_a_branch_gets_a_protected_url_on_productions_data(team: Team) -> None:
     team.write(2, environment={"SITE": "${ARGOSY_PREVIEW_URL:?}", "NAME": "${ARGOSY_PREVIEW_HOST:?}"})
     assert team.preview().splitlines()[-1] == f"https://{HOST}"
     text = site.ask("unit.cat", {"unit": f"{PREVIEW}-web.service"})
-    assert f"SITE=https://{HOST}" in text and f"NAME={HOST}" in text and "Sealed=yes" in text
+    (web,) = (one for one in site.containers.running(PREVIEW) if one.service == "web")
+    assert {f"SITE=https://{HOST}", f"NAME={HOST}"} <= set(web.variables) and "Sealed=yes" in text
     assert site.containers.read(PREVIEW) == site.containers.read("shop") == {ROWS: b"/rows of production"}
     images = {one.application: one.image.partition("@")[0] for one in site.containers.running()}
     assert images == {"shop": image_of(1), PREVIEW: image_of(2)}
