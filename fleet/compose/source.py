@@ -28,6 +28,7 @@ _EXAMPLES = {
     "lost_after": "5min",
     "max_unavailable": "1",
     "on_partition": "stop",
+    "on_volume_loss": "start-empty",
     "prefer_site": "false",
     "priority": "50",
     "serves_without": "[cache]",

@@ -156,6 +156,8 @@ class Storage:
         unit = self._context.units.get(name)
         if name in self._lent or unit is None:
             return True
+        if unit.service.extension.on_volume_loss == "start-empty":
+            return False  # It becomes a movable volume, which can be given up.
         return (
             not unit.is_job and (unit.replicas or 1) == 1 and not folders.is_scratch(mount.target, unit.service.volumes)
         )

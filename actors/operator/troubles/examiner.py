@@ -161,7 +161,7 @@ class Examiner:
             found = repeated
         elif state.run_id != record.run_id:
             found = None
-        elif state.is_over and state.active != "failed":
+        elif (state.is_over and state.active != "failed") or self._completion.has_ended_elsewhere(unit, record, state):
             found = None if self._completion.is_completed(unit, record, state) else units.exited(copy, state)
         else:
             found = units.of_state(copy, state, now)

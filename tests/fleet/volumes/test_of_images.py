@@ -12,6 +12,7 @@ from fleet.unitfile import dialect, parser
 from fleet.unitfile._volumes import movable_mounts
 from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import old_copies
+from fleet.volumes.loss import OnLoss, on_loss
 
 
 def kept(paths: list[str], more: str = "", image: str = "redis:7", unit: str = "a") -> tuple[UnitSpec, str]:
@@ -44,21 +45,45 @@ def test_a_path_of_an_image_stays_text(path: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("image", "path", "policy"),
+    ("image", "path", "rule"),
     [
-        ("redis:7", "/data", "start-empty"),
-        ("neo4j:5", "/data", "wait"),
-        (names.pinned(names.borrowed("shop", "neo4j:5"), "sha256:" + "a" * 64), "/data", "wait"),
-        ("r.example/derived:1", "/var/lib/postgresql/data", "wait"),
-        ("mongo:7", "/data/configdb", "start-empty"),
+        ("redis:7", "/data", OnLoss.START_EMPTY),
+        ("neo4j:5", "/data", OnLoss.WAIT),
+        (names.pinned(names.borrowed("shop", "neo4j:5"), "sha256:" + "a" * 64), "/data", OnLoss.WAIT),
+        ("r.example/derived:1", "/var/lib/postgresql/data", OnLoss.WAIT),
+        ("mongo:7", "/data/configdb", OnLoss.WAIT_IF_WRITTEN),
+        ("r.example/uploads:1", "/srv/user_files", OnLoss.WAIT_IF_WRITTEN),
     ],
 )
-def test_only_a_database_waits_for_a_lost_machine(image: str, path: str, policy: str) -> None:
-    spec, notes = kept([path], image=image)
-    assert spec.on_volume_loss == policy
-    assert ("starts empty" in notes) == (policy == "start-empty")
+@pytest.mark.parametrize("unit", ["a", "a@2"])
+def test_only_a_cache_gives_up_written_data(image: str, path: str, rule: OnLoss, unit: str) -> None:
+    spec, notes = kept([path], image=image, unit=unit)
+    assert on_loss(spec) is rule
+    assert spec.on_volume_loss == ("wait" if rule is OnLoss.WAIT else "start-empty")  # as 0.11.0 writes it
+    assert ("starts empty" in notes) == (rule is OnLoss.START_EMPTY)
     assert "if it is not replicated" in notes
     assert spec.keeps_running("keep", has_timer=False)
+
+
+@pytest.mark.parametrize(
+    ("more", "is_cache"),
+    [
+        ('Exec=redis-server --save "" --appendonly no', True),
+        ("Exec=redis-server --maxmemory 1gb", True),
+        ("Exec=redis-server --appendonly yes", False),
+        ("Exec=redis-server --save 60 1", False),
+        ("Exec=redis-server /etc/redis.conf", False),
+        ('Environment="REDIS_ARGS=--save 60 1"', False),
+    ],
+)
+def test_redis_is_a_cache_unless_it_may_have_been_asked_to_keep_its_data(more: str, is_cache: bool) -> None:
+    assert on_loss(kept(["/data"], more)[0]) is (OnLoss.START_EMPTY if is_cache else OnLoss.WAIT_IF_WRITTEN)
+
+
+@pytest.mark.parametrize("own", ["", "Volume=pages:/pages\n[X-Argosy]\nMovableVolumes=pages"])
+def test_a_unit_file_can_declare_a_cache(own: str) -> None:
+    spec, notes = kept(["/data"], f"{own}\n[X-Argosy]\nOnVolumeLoss=start-empty", "r.example/thumbnails:1")
+    assert on_loss(spec) is OnLoss.START_EMPTY and "starts empty" in notes
 
 
 def test_a_unit_file_can_ask_to_wait() -> None:

@@ -63,6 +63,8 @@ def old_copy(site: Site, application: str) -> dict[str, Any] | None:
 
 def test_redis_keeps_its_data_until_its_machine_is_lost_and_can_get_it_back(site: Site) -> None:
     cache = Project(site, "cache")
+    with (cache.folder / "compose.yaml").open("a") as file:
+        file.write("    x-argosy: {on_volume_loss: start-empty}\n")
     output = cache.deploy()
     assert "/data as cache.redis_1_data" in output and "starts empty" in output
     assert visits(cache) == 1
@@ -96,6 +98,35 @@ def test_redis_keeps_its_data_until_its_machine_is_lost_and_can_get_it_back(site
     cache.deploy()
     assert visits(cache) == 6
     assert old_copy(site, "cache") is None
+
+
+def test_a_power_cut_neither_drops_written_data_nor_repeats_a_seed(site: Site) -> None:
+    project = Project(site, "written")
+    site.ok("--timeout=150", "machine", "drain", "h3")
+    project.deploy()
+    site.ok("machine", "undrain", "h3")
+    project.read("idle", "touch /outside-any-volume")
+    project.read("uploads", "mkdir /data/new && echo picture > /data/new/one")
+    project.read("list", "echo somebody >> /members.txt")
+    site.inside("written-seed", "touch", "/tmp/go")
+
+    def is_recorded() -> bool:
+        status = project.status()
+        reasons = [one["reason"] for one in status["survival"]["obstacles"]]
+        waiting = {
+            name for name in ("uploads", "list", "idle") for text in reasons if f"-{name}." in text and "wait" in text
+        }
+        return waiting == {"uploads", "list"} and "completed" in [row["state"] for row in status["services"]]
+
+    wait_until("the verdict", is_recorded)
+    site.cut_power(2)
+    wait_until("the failover", lambda: running_on(site, 3, "written-idle"))
+    assert not any(running_on(site, 3, f"written-{name}") for name in ("uploads", "list", "seed"))
+    assert "it has done its work on h2" in site.ok("unit", "why", "written-seed")
+    site.power_on(2)
+    assert project.read("uploads", "cat /data/new/one") == "picture"
+    assert project.read("list", "cat /members.txt").split() == ["nobody", "somebody"]
+    site.ok("--timeout=150", "app", "remove", "written", "--volumes")
 
 
 def test_a_unit_outside_applications_is_told_that_its_volume_is_not_kept(site: Site) -> None:

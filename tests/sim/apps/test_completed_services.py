@@ -78,7 +78,7 @@ def test_it_stays_completed_wherever_it_is_placed(shop: Seeded, leave: Departure
     shop.world.run(90)
     assert shop.started == [] and shop.states()["seed"] == "completed"
     assert f"it has done its work on {home}" in shop.stage.why("shop-seed")
-    assert set(shop.troubles()) <= set(warnings)
+    assert shop.troubles() == warnings == ["unit-failed"]  # It may be a server, so the move does not hide its exit.
 
 
 @DEPARTURES

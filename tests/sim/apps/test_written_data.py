@@ -29,6 +29,7 @@ class Files:
     def __init__(self, author: Author, monkeypatch: pytest.MonkeyPatch, kind: str) -> None:
         self.author, self.kind = author, kind
         self.fleet, self.world = author.shell.fleet, author.shell.world
+        self.unit = "shop-files@1" if kind == "anonymous" else "shop-files"
         self.home = ""
         self._machines_with_file: set[str] = set()
         declare(monkeypatch, *(["/data"] if kind == "image" else []))
@@ -44,7 +45,9 @@ class Files:
 
     def deploy(self, keys: dict[str, Any] | None = None) -> None:
         mounts = {"anonymous": ["/data"], "file": ["./members.txt:/members.txt"]}.get(self.kind, [])
-        self.author.write(files={"restart": "always", "volumes": mounts} | (keys or {}))
+        # The anonymous volume of a single instance is like a named one, so this is the first of two replicas.
+        replicas = {"deploy": {"replicas": 2}} if self.kind == "anonymous" else {}
+        self.author.write(files={"restart": "always", "volumes": mounts} | replicas | (keys or {}))
         (self.author.folder / "members.txt").write_text("nobody")
         self.author.deploy("--name=shop")
         self.home = self.where()
@@ -56,7 +59,7 @@ class Files:
         self.world.run(5)
 
     def where(self) -> str:
-        return self.author.machines().get("files", "")
+        return self.author.machines().get(self.unit.removeprefix("shop-"), "")
 
     def machine(self, name: str) -> Any:
         return next(machine for machine in self.fleet.machines if machine.name == name)
@@ -71,7 +74,7 @@ class Files:
         return self.lose() not in ("", self.home)
 
     def status(self) -> str:
-        return " ".join(self.author.shell.run("app", "status", "shop").output.split())
+        return " ".join(self.author.shell.run("app", "status", "shop", "--verbose").output.split())
 
 
 @pytest.fixture(params=["image", "anonymous", "file"])
@@ -90,7 +93,7 @@ def test_it_waits_for_its_data_as_the_verdict_has_said(files: Files) -> None:
     status = files.status()
     assert "would wait for" in status and "on_volume_loss: start-empty" in status
     assert files.lose(OUTAGE_S) == ""
-    assert "lost" in files.author.shell.ok("unit", "why", "shop-files")
+    assert "lost" in files.author.shell.ok("unit", "why", files.unit)
     files.machine(files.home).start()
     files.world.run(30)
     assert files.where() == files.home and files.author.data[files.home][VOLUME] == ROWS
@@ -131,6 +134,15 @@ def test_redis_is_a_cache_unless_it_is_asked_to_keep_its_data(files: Files, comm
 def test_a_service_may_ask_to_wait_in_any_case(files: Files) -> None:
     files.deploy(REDIS | {"x-argosy": {"on_volume_loss": "wait"}})
     assert not files.fails_over()
+
+
+def test_the_anonymous_volume_of_a_single_instance_can_be_declared_a_cache(
+    shop: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = Files(shop, monkeypatch, "none")
+    files.deploy(CACHE | {"volumes": ["/data"]})
+    files.write()
+    assert files.fails_over()
 
 
 @only("image")
