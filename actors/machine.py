@@ -69,6 +69,7 @@ from .unit.messages import (
     Gone,
     Here,
     IsOutdated,
+    KeysNamedHere,
     LeaseState,
     MayStart,
     Placement,
@@ -158,6 +159,8 @@ class Machine(StoreClient):
         self._units = self._supervisors.by_name
         #: Whether the placements have been loaded from the store at least once.
         self._placements_known = False
+        #: Whether a unit has named keys here. It stays set, because a run may outlast its placement.
+        self._has_named_keys = False
         #: Whether the initial cleanup, :meth:`_sweep`, is under way or done.
         self._swept = False
         #: The last published result of :meth:`_check_rest`.
@@ -385,6 +388,7 @@ class Machine(StoreClient):
             if key not in items:
                 self._on_place(key, None, None)
         self._placements_known = True
+        self.system.publish(KeysNamedHere(self._has_named_keys))
         self.start_task(self._lease.placements_known())
         self.start_task(self._sweep())
 
@@ -407,6 +411,9 @@ class Machine(StoreClient):
             return
         self._placements[name] = placement
         self._volumes.on_placed(placement)
+        if not self._has_named_keys and "Keys" in placement.content:
+            self._has_named_keys = True
+            self.system.publish(KeysNamedHere(True))
         if name in self._units:
             self._units[name].offer(Assign(placement))
         elif self._supervisors.is_free(name):  # Otherwise :meth:`_on_gone` is waiting to start it.

@@ -133,6 +133,7 @@ class Keyspace:
 
     def __init__(self) -> None:
         self.revision = 1
+        self.own_revision = 0  # the last one that has changed a key of Argosy's, since this store was loaded
         self.compacted = 0  # events up to here are gone
         self.compact_revision = 0  # reads below are refused: the revision of the last explicit compaction
         self.log_time_ms = 0
@@ -194,6 +195,7 @@ class Keyspace:
                 self.bytes_history -= moved
                 if prev.lease in self.leases:
                     self.leases[prev.lease].keys.add(key)
+        self.own_revision = min(self.own_revision, self.revision)
         self._changes = []
         self._superseded = 0
         self.note = None
@@ -279,6 +281,7 @@ class Keyspace:
         revision = self.revision + 1
         loose = self.live.loose
         if key.startswith(OWN_PREFIX):
+            self.own_revision = revision
             self._unpack(key)
             value = self.shared(key, value)
         prev: Item | None = loose.get(key)
@@ -350,9 +353,11 @@ class Keyspace:
             self.history[key] = [(revision, prev)]
         else:
             versions.append((revision, prev))
-        if key.startswith(OWN_PREFIX) and key.startswith(TEXT_PREFIXES):
-            self.texts.remove(prev.value)
-            self.old_texts.add(prev.value)
+        if key.startswith(OWN_PREFIX):
+            self.own_revision = revision
+            if key.startswith(TEXT_PREFIXES):
+                self.texts.remove(prev.value)
+                self.old_texts.add(prev.value)
         moved = weight(key, prev)
         self.bytes_plain -= moved
         self.bytes_history += moved

@@ -10,7 +10,7 @@ import hashlib
 import hmac
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 #: The maximum number of entries in a unit's ``Keys=``.
 KEYS_MAX = 100
@@ -43,6 +43,13 @@ class KeyRight:
         has_range = other.prefix.startswith(self.prefix)
         has_key = other.key in ("", self.key) or other.key.startswith(self.prefix)
         return has_range and has_key and (self.may_write or not other.may_write)
+
+
+def newly_named(rights: Iterable[KeyRight], earlier: Iterable[KeyRight]) -> list[str]:
+    """Return, for people, the keys of the entries that reach beyond all earlier ones. Write access does not count."""
+    known = [replace(right, may_write=True) for right in earlier]
+    added = (right for right in rights if not any(old.includes(right) for old in known))
+    return list(dict.fromkeys(f"{right.key}..." if right.is_prefix else right.prefix for right in added))
 
 
 def check_key(key: str) -> str:

@@ -17,6 +17,7 @@ from brain.store import Store
 from kernel.actor import Actor
 from kernel.address import Address
 
+from .auth.named_keys import NamedKeys
 from .auth.unit_tokens import UnitTokens
 from .auth.users import Access
 from .http.backlog import Backlog
@@ -73,7 +74,8 @@ class Backend:
         self.cors = CORS if fleet is None and settings.origins is None else {}
         self.access = Access(self.store, self._run_password_check, time.time, settings.token_s)
         self.unit_tokens = UnitTokens(self.store)
-        self.policy = Policy(fleet, self.access, self.unit_tokens)
+        self.named_keys = NamedKeys(self.store)
+        self.policy = Policy(fleet, self.access, self.unit_tokens, self.named_keys)
         self.turns = Turns(self.after, time.monotonic)  # the loop's clock counts whole milliseconds
         self.subscriptions: WatchSubscriptions = WatchSubscriptions(self)
         self.large_reads = LargeReads(Gateway(self.turns, self.store, loop.time, self.after, held.cut_off))
@@ -107,6 +109,14 @@ class Backend:
         """This host's copy of the store: read only, and possibly behind the leader's."""
         replica: Replica = self.peer.view
         return replica.store
+
+    def rights_version(self) -> int:
+        """A number that changes whenever the rights of a caller may have changed."""
+        return self.named_keys.version()
+
+    def must_catch_up(self) -> bool:
+        """Whether requests for keys have to wait, because a copy that was just loaded may lack units that name them."""
+        return self.policy.closes_named_keys and not self.replica().is_current
 
     def quarantine(self) -> str:
         """Why that copy must not be served; empty if it may."""

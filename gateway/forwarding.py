@@ -12,32 +12,34 @@ from dataclasses import replace
 
 from transport.router import BULK, Router
 
-from .http.caller import PlacedUnit
+from .http.caller import Caller
 from .http.request import Request
-from .relay import FORWARDED_TLS, WAIT_S_MAX, RelayBody, RelayClose, RelayMore, RelayOpen
+from .relay import FORWARDED_TLS, FORWARDED_UNIT, WAIT_S_MAX, RelayBody, RelayClose, RelayMore, RelayOpen
 
 #: Seconds beyond its wait that a voter may take for an answer.
 GRACE_S = 3.0
 #: Voters that are asked for one read before it is refused.
 TRIES_MAX = 3
-#: Hop-by-hop headers, and those of browsers, which the agent has checked.
+#: Hop-by-hop headers, those of browsers, which the agent has checked, and the one that only the agent may set.
 _NOT_FORWARDED = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"expect", b"te", b"trailer", b"upgrade", b"host", b"origin"}
-)
+) | {FORWARDED_UNIT}
 
 
 class Forwarding(ABC):
     """One request on its way to a voter and back; subclasses talk to the client."""
 
-    def __init__(self, router: Router, voters: list[str], has_tls: bool, placed: PlacedUnit | None = None) -> None:
-        """``voters``: their ids, in the order in which they are tried. ``placed``: the unit that calls, if one does."""
-        self._method_prefix = f"{placed.unit} " if placed is not None else ""
-        self._has_tls = has_tls
+    def __init__(self, router: Router, voters: list[str], caller: Caller, unit: str) -> None:
+        """``voters``: their ids, in the order in which they are tried. ``unit``: see :data:`FORWARDED_UNIT`."""
+        self._method_prefix = f"{caller.placed.unit} " if caller.placed is not None else ""
+        self._has_tls = caller.has_tls
+        self._unit = unit
         self._router = router
         self._voters = voters[:TRIES_MAX]
         self._number = 0  # the voter's number of the request; 0 until it has accepted it
 
     def _open(self, opening: RelayOpen) -> None:
+        opening.headers.append([FORWARDED_UNIT, self._unit.encode()])
         if self._has_tls:
             opening.headers.append(list(FORWARDED_TLS))
         if self._voters:
@@ -111,8 +113,8 @@ class Forwarding(ABC):
 class ForwardedRequest(Forwarding):
     """An HTTP/1.1 request; the client gets the voter's response unchanged."""
 
-    def __init__(self, router: Router, voters: list[str], request: Request) -> None:
-        super().__init__(router, voters, request.caller.has_tls, request.caller.placed)
+    def __init__(self, router: Router, voters: list[str], request: Request, unit: str = "") -> None:
+        super().__init__(router, voters, request.caller, unit)
         self._request = request
 
     def start(self) -> None:

@@ -19,10 +19,15 @@ the rest of ``/v2``                   :meth:`Policy.may_use_v2_admin`
 
 A unit that has connected inside its own container is confined, whatever that table allows: see
 :func:`is_open_to_containers`.  It has the keys of its ``Keys=``, and the leases of its service.
+
+At a machine's listener, ``open-keys`` decides what an anonymous caller may use. If it is false, that is only what a
+unit's token opens. If it is true, that is everything. By default, it is all keys that no unit names; the others are
+open to the units that name them, and to root and the host's own user on a voter.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
@@ -34,10 +39,11 @@ from brain.store import prefix_end
 from kernel.address import Address
 from transport.local import COMMAND_PATH
 
+from .auth.named_keys import NamedKeys, Span
 from .auth.operators import token_of
 from .auth.unit_tokens import UnitTokens, describe
 from .auth.users import Access
-from .http.caller import Caller, foreign
+from .http.caller import Caller, FindOrigin, Origin, foreign
 from .http.request import Request
 
 #: The reason given to callers who may not change locksmith's record of the reboot lock.
@@ -47,6 +53,18 @@ CLOSED: Final = (
     "keys are closed here (open-keys = false): a unit may use those of Keys= in its file, with $ARGOSY_TOKEN "
     "as Authorization: Bearer TOKEN"
 )
+#: The reason given to a stranger, after the first named key that it has asked for.
+NAMED: Final = (
+    "is closed, because a unit names it in x-argosy.keys or Keys=; name it in the caller's unit too, use 'argosy kv', "
+    "or connect as root on a voter"
+)
+#: The reason given to a caller who asks for the lease of another service.
+FOREIGN_LEASE: Final = "this lease belongs to another service; ask for a new one without choosing its ID"
+#: The reason with which a watch ends together with its token.
+TOKEN_ENDED: Final = "the unit's token has ended, because the unit was restarted or has left its machine"  # noqa: S105
+#: The characters of a key that a refusal shows.
+_SHOWN_CHARACTERS_MAX: Final = 80
+_STRANGER: Final = Origin()
 #: The reason given to a unit that asks for more inside its own container.
 CONFINED: Final = "a container reaches only the keys in its x-argosy.keys or Keys=, and the leases of its service"
 #: Callers may use locksmith's keys even where others need a token; :meth:`Policy.protects_lock` restricts changes.
@@ -67,8 +85,13 @@ class FleetAccess:
     names: frozenset[str]
     #: whether callers who are not administrators may change locksmith's record of the reboot lock
     locksmith_clients: bool = False
-    #: whether anonymous callers may read and write keys
-    open_keys: bool = True
+    #: whether anonymous callers may read and write keys; None: only those that no unit names
+    open_keys: bool | None = None
+    find_origin: FindOrigin = lambda client, server: _STRANGER
+
+    def origin_of(self, caller: Caller) -> Origin:
+        """Return who has made a connection. The first call for each connection asks the kernel."""
+        return _STRANGER if caller.peer is None else caller.peer.origin(self.find_origin)
 
 
 class Credentials(Protocol):
@@ -164,6 +187,11 @@ def is_scrape(request: Request) -> bool:
     return request.path == "/metrics" and request.method in ("GET", "HEAD")
 
 
+def is_about_keys(path: str) -> bool:
+    """Return whether a path of v2 or v3 is for keys, watches, leases, locks or elections."""
+    return path.removeprefix("/v3beta").removeprefix("/v3").startswith(("/v2/keys", *V3_KEY_METHODS))
+
+
 def is_open_to_containers(path: str, method: str = "GET") -> bool:
     """Return whether a unit may request a path inside its own container. In v3, the method decides."""
     if path.removesuffix("/") in ("/v2/machines", "/v2/members", "/v2/members/leader", "/v2/stats/self"):
@@ -208,13 +236,18 @@ def may_use_fleet_api(request: Request, resource: str) -> bool:
 class Policy:
     """The rules that depend on etcd's users and roles.  ``user`` is an authenticated etcd user, or None."""
 
-    def __init__(self, fleet: FleetAccess | None, access: Access, unit_tokens: UnitTokens) -> None:
+    def __init__(self, fleet: FleetAccess | None, access: Access, unit_tokens: UnitTokens, named: NamedKeys) -> None:
         """``fleet``: None if only the store runs; then etcd's rules apply."""
         self._fleet = fleet
         self._access = access
         self._unit_tokens = unit_tokens
+        self._named = named
         #: Whether anonymous callers need the token of a unit to touch keys.
-        self.keys_are_closed = fleet is not None and not fleet.open_keys
+        self.keys_are_closed = fleet is not None and fleet.open_keys is False
+        #: Whether the keys that units name are closed to strangers, and all others are open.
+        self.closes_named_keys = fleet is not None and fleet.open_keys is None
+        #: Whether the leases of a service that names keys are closed to all others.
+        self.closes_leases = self.keys_are_closed or self.closes_named_keys
 
     # -- routes ----------------------------------------------------------------------------
 
@@ -272,25 +305,83 @@ class Policy:
         """Whether the sender may read (r) or write (w) all of a range."""
         if sender.caller.placed is not None:
             return auth.covers(self._unit_tokens.grants_of_placed(sender.caller.placed), what, key, end)
-        needs_token = self.needs_token(sender, user)
-        if not needs_token and (sender.caller.administrator or self._access.allows(user, what, key, end)):
+        if sender.caller.administrator:
             return True
+        needs_token = self.needs_token(sender, user)
+        if not needs_token and self._access.allows(user, what, key, end):
+            named = self._named.within(key, end) if self.closes_named_keys and user is None else None
+            return not named or self._allows_named(sender, what, named)
         of_unit = self._unit_tokens.grants(sender.authorization) or ()
         return auth.covers((*of_unit, _LOCKSMITH_KEYS) if needs_token else of_unit, what, key, end)
+
+    def _allows_named(self, sender: Credentials, what: str, named: list[Span]) -> bool:
+        """Return whether an anonymous sender may use ranges that units name. The cheapest proof is tried first."""
+        grants = [_LOCKSMITH_KEYS]
+        if sender.authorization:
+            grants += self._unit_tokens.grants(sender.authorization) or ()
+            if _covers_all(grants, what, named):
+                return True
+        origin = self._origin(sender)
+        if origin.has_all_keys:
+            return True
+        if origin.unit is not None:
+            grants += self._named.grants_of(origin.unit)
+            if _covers_all(grants, what, named):
+                return True
+            grants += self._unit_tokens.grants_of_placed(origin.unit)  # Its run may have lost its placement.
+        return _covers_all(grants, what, named)
+
+    def _origin(self, sender: Credentials) -> Origin:
+        if self._fleet is None or not self.closes_named_keys:
+            return _STRANGER
+        return self._fleet.origin_of(sender.caller)
+
+    def is_limited(self, sender: Credentials, user: str | None) -> bool:
+        """Return whether ``open-keys`` may deny the sender a key."""
+        if user is not None or sender.caller.administrator:
+            return False
+        return self.keys_are_closed or (self.closes_named_keys and not self._named.is_empty())
+
+    def watch_check(
+        self, sender: Credentials, user: str | None, refusal: Callable[[], str]
+    ) -> Callable[[], str] | None:
+        """Return a function that says why a new watch must end, or None if it may last as long as its connection.
+
+        ``refusal`` says why the sender may not read the watch's keys, and returns an empty string while it may.
+        """
+        caller = sender.caller
+        if self._fleet is None or user is not None or caller.administrator or caller.placed is not None:
+            return None
+        if self._fleet.open_keys and not self._access.state().enabled:
+            return None
+        token = sender.authorization
+        if self._unit_tokens.holder(token) is None:
+            return refusal
+        return lambda: TOKEN_ENDED if self._unit_tokens.holder(token) is None else refusal()
 
     def needs_token(self, sender: Credentials, user: str | None) -> bool:
         """Whether the sender may touch keys only with the token of a unit."""
         caller = sender.caller
         return self.keys_are_closed and user is None and not caller.administrator and caller.placed is None
 
-    def denial(self, sender: Credentials, user: str | None) -> str:
-        """Return what a sender is told when it may not touch a key, or an empty string for etcd's own words."""
+    def denial(self, sender: Credentials, user: str | None, key: bytes, end: bytes | None) -> str:
+        """Return what a sender is told when it may not touch a range, or an empty string for etcd's own words."""
         if sender.caller.placed is not None:
             return f"{CONFINED}; this one has {describe(self._unit_tokens.grants_of_placed(sender.caller.placed))}"
         if not self.needs_token(sender, user):
-            return ""
+            return self._denial_of_named(sender, key, end) if self.is_limited(sender, user) else ""
         of_unit = self._unit_tokens.grants(sender.authorization)
         return CLOSED if of_unit is None else f"{CLOSED}; this one has {describe(of_unit)}"
+
+    def _denial_of_named(self, sender: Credentials, key: bytes, end: bytes | None) -> str:
+        named = self._named.within(key, end)
+        if not named or (self._access.state().enabled and not self._access.roles(None)):
+            return ""
+        unit = self._unit_tokens.holder(sender.authorization) or self._origin(sender).unit
+        grants = self._named.grants_of(unit) if unit is not None else ()
+        start, _ = next((span for span in named if not auth.covers(grants, auth.READ, *span)), named[0])
+        denial = f"{start.decode(errors='replace')[:_SHOWN_CHARACTERS_MAX]!r} {NAMED}"
+        return denial if unit is None else f"{denial}; this unit has {describe(grants)}"
 
     def protects_lock(self, sender: Credentials, key: bytes, end: bytes | None = None) -> bool:
         """Whether a range contains locksmith's record of the reboot lock, and the sender may not change it."""
@@ -300,3 +391,25 @@ class Policy:
         if end is None:
             return key.startswith(locks.SEMAPHORES)
         return key < prefix_end(locks.SEMAPHORES) and (not end or end > locks.SEMAPHORES)
+
+    # -- leases ----------------------------------------------------------------------------
+
+    def service_of(self, sender: Credentials) -> str:
+        """Return the service that owns the sender's new leases, or an empty string if they belong to none."""
+        if sender.caller.placed is not None:
+            return sender.caller.placed.service
+        if not self.closes_leases or self._named.is_empty():
+            return ""
+        unit = self._unit_tokens.holder(sender.authorization) or self._origin(sender).unit
+        return unit.service if unit is not None and self._named.names_keys(unit.service) else ""
+
+    def is_foreign_lease(self, sender: Credentials, user: str | None, lease: int) -> bool:
+        """Return whether a lease belongs to a service that names keys, and the sender may not act for that."""
+        if not self.closes_leases or sender.caller.administrator or auth.ROOT in self._access.roles(user):
+            return False
+        owner = self._named.owner_of(lease)
+        return bool(owner) and owner != self.service_of(sender) and not self._origin(sender).has_all_keys
+
+
+def _covers_all(grants: list[auth.Grant], what: str, spans: list[Span]) -> bool:
+    return all(auth.covers(grants, what, low, high) for low, high in spans)

@@ -18,7 +18,7 @@ from transport.codec import wire
 from transport.router import FromAgent
 
 from .http.budget import GATEWAY_BYTES_MAX, Bytes
-from .http.caller import Caller, PlacedUnit
+from .http.caller import Caller, Origin, PlacedUnit, relayed_peer
 from .http.connection import (
     BODY_BYTES_MAX,
     HEAD_BYTES_MAX,
@@ -43,6 +43,8 @@ WAIT_S_MAX = 20.0
 ABANDONED_S = 40.0
 #: The header of a request that has reached the agent with TLS.  It selects URLs in answers, and gives no rights.
 FORWARDED_TLS = (b"x-forwarded-proto", b"https")
+#: The header in which an agent names the unit that has connected to its listener. It is empty for all other clients.
+FORWARDED_UNIT = b"x-argosy-unit"
 
 
 class RelayError(ArgosyError):
@@ -95,6 +97,13 @@ class RelayClose:
     """Ask: cancel a request whose client is gone."""
 
     number: int
+
+
+def _origin(agent: str, unit: bytes | None) -> Origin:
+    """An agent of 0.11.0 identifies nobody. Its clients keep all keys, so that none of its units is locked out."""
+    if unit is None:
+        return Origin(has_all_keys=True)
+    return Origin(unit=PlacedUnit(agent, unit.decode(errors="replace")) if unit else None)
 
 
 class _RelayedConnection:
@@ -245,7 +254,8 @@ class Relay(Actor):
             raise RelayError(f"relayed_max: {RELAYED_SERVICE_MAX} requests of one service")
         self._number += 1
         relayed = self._open[self._number] = _RelayedConnection(self, self._server().bytes, agent, self._number)
-        relayed.caller = Caller(has_tls=FORWARDED_TLS in pairs, placed=placed)
+        peer = relayed_peer(_origin(agent, headers.get(FORWARDED_UNIT)))
+        relayed.caller = Caller(has_tls=FORWARDED_TLS in pairs, placed=placed, peer=peer)
         if placed is not None:
             relayed.client = placed.service
         relayed.used = self.now()

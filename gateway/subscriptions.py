@@ -34,6 +34,10 @@ EVENTS_WAITING_MAX = 100_000
 GATEWAY_WATCHES_MAX = 20_000
 #: Seconds to wait for a leader before a watch "from now" is refused.
 NOW_S_MAX = 5.0
+#: Seconds after which a watch without events ends, once its reader has lost the right to it.
+RECHECK_S = 2.0
+#: The code of the error with which it ends.
+DENIED = "watch_denied"
 
 
 class Job(Protocol):
@@ -129,6 +133,13 @@ class EventSource(Protocol):
     subscriptions: WatchSubscriptions
     turns: Turns
 
+    @property
+    def after(self) -> Callable[[float, Callable[[], None]], object]:
+        """Sets a timer."""
+
+    def rights_version(self) -> int:
+        """A number that changes whenever the rights of a caller may have changed."""
+
     def ask_peer(self, message: object, then: Callable[[Any, BaseException | None], None]) -> None:
         """Ask the Raft peer."""
 
@@ -196,6 +207,42 @@ class _StoreWatch:
         return self._owner.receive(self, message.events)
 
 
+class _Rechecks:
+    """Ends the watches whose readers have lost their right, and that no event has ended yet."""
+
+    def __init__(self, source: EventSource) -> None:
+        self._source = source
+        self.subscriptions: set[WatchSubscription] = set()
+        self._left: list[WatchSubscription] = []  # of this round
+        self._version = 0  # of the rights, at the last round
+        self._is_due = False
+
+    def add(self, subscription: WatchSubscription) -> None:
+        """Check a subscription from now on."""
+        self.subscriptions.add(subscription)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        if self.subscriptions and not self._is_due:
+            self._is_due = True
+            self._source.after(RECHECK_S, self._begin_round)
+
+    def _begin_round(self) -> None:
+        self._is_due = False
+        self._schedule()
+        version = self._source.rights_version()
+        if version != self._version and not self._left:
+            self._version = version
+            self._left = list(self.subscriptions)
+            self._source.turns.add(self)
+
+    def step(self) -> bool:
+        """Check one subscription."""
+        if self._left:
+            self._left.pop().check_right()
+        return bool(self._left)
+
+
 class WatchSubscriptions:
     """All subscriptions of a gateway."""
 
@@ -213,6 +260,7 @@ class WatchSubscriptions:
         self._watch_number = 0  # the store's number of that watch; 0 until it is known
         self._store: Store | None = None  # of the Raft peer's current incarnation
         self._early: list[WatchSubscription] = []  # that wait until the store is up
+        self.rechecks = _Rechecks(source)
         self.waiting = 0  # events, for each range that they are in
 
     def __len__(self) -> int:
@@ -228,6 +276,7 @@ class WatchSubscriptions:
     def remove(self, subscription: WatchSubscription) -> None:
         """Stop counting a subscription."""
         self._all.discard(subscription)
+        self.rechecks.subscriptions.discard(subscription)
 
     def store(self) -> Store | None:
         """The store to read history from; None while the Raft peer starts."""
@@ -337,7 +386,18 @@ class WatchSubscriptions:
 class WatchSubscription:
     """One range of keys, watched for one reader."""
 
-    __slots__ = ("_joined", "_paused", "_range", "_reader", "_source", "_started", "closed", "next")
+    __slots__ = (
+        "_checked",
+        "_joined",
+        "_paused",
+        "_range",
+        "_reader",
+        "_refusal",
+        "_source",
+        "_started",
+        "closed",
+        "next",
+    )
 
     def __init__(self, source: EventSource, key: bytes, end: bytes | None, start: int, reader: Reader) -> None:
         """``start``: the first revision to deliver; 0 for events from now on."""
@@ -349,6 +409,25 @@ class WatchSubscription:
         self._paused = False
         self.next = start  # the first revision that the reader has not had
         self.closed = False
+        self._refusal: Callable[[], str] | None = None
+        self._checked = 0  # the version of the rights with which ``_refusal`` was last called
+
+    def end_when(self, refusal: Callable[[], str] | None) -> None:
+        """End the watch as soon as a function returns a reason. It is called whenever rights have changed."""
+        if refusal is not None:
+            self._refusal = refusal
+            self._checked = self._source.rights_version()
+            self._source.subscriptions.rechecks.add(self)
+
+    def check_right(self) -> None:
+        """End the watch if its reader has lost the right to it."""
+        if self._refusal is None:
+            return
+        version = self._source.rights_version()
+        if version != self._checked:
+            self._checked = version
+            if reason := self._refusal():
+                self._end_with(StoreError(DENIED, reason))
 
     def open(self) -> None:
         """Start the watch; it ends at once if the gateway has too many."""
@@ -386,6 +465,7 @@ class WatchSubscription:
         """End the subscription."""
         self.closed = True
         self._reader = _NOBODY  # readers refer to their subscriptions, and old cycles are never collected
+        self._refusal = None
         self._source.subscriptions.remove(self)
         self._leave()
 
@@ -424,6 +504,9 @@ class WatchSubscription:
         except (ReplicaError, StoreError) as error:
             self._end_with(error)
             return False
+        self.check_right()
+        if self.closed:
+            return False
         if not self._started:
             self._started = True
             self._reader.watching(store.revision)
@@ -450,6 +533,7 @@ class WatchSubscription:
 
     def deliver(self, batch: Batch) -> None:
         """Deliver live events to the reader."""
+        self.check_right()
         if self._joined is None:
             return
         if batch.events[0].revision < self.next:  # it has read some of them from history

@@ -23,6 +23,7 @@ from actors.operator.command import Command
 from actors.ports import Ports
 from actors.replica.messages import Status
 from actors.stand_in.stand_in import StandIn
+from gateway.http.caller import FindOrigin
 from gateway.http.tls import ClientTls
 from gateway.metrics_server import MetricsServer
 from kernel.actor import Ref
@@ -224,12 +225,12 @@ class StoreProcess:
         except (HostError, OSError) as error:
             self.end(error)
 
-    async def _serve_clients(self, addresses: list[tuple[str, int]]) -> None:
+    async def _serve_clients(self, addresses: list[tuple[str, int]], find_origin: FindOrigin | None = None) -> None:
         """Start the HTTP and gRPC servers, and wait until they listen."""
         api = ClientApi(self.config, self.folder, self.membership, addresses, self._store_only is None, self.end)
         if self._store_only is not None:
             api = replace(api, settings=self._store_only.api)
-        api = replace(api, tls=self._client_tls, has_peer_tls=self._peer_tls is not None)
+        api = replace(api, tls=self._client_tls, has_peer_tls=self._peer_tls is not None, find_origin=find_origin)
         await api.serve(self.actors, self._exporter())
 
     def _exporter(self) -> Exporter:

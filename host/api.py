@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from actors._store_actors import LIMIT, HostActors
 from actors.agent._own_keys import is_known
 from gateway.agent_proxy import AgentProxy
-from gateway.http.caller import Caller, PlacedUnit
+from gateway.http.caller import Caller, FindOrigin, Origin, PlacedUnit
 from gateway.http.connection import Connection
 from gateway.http.request import Request
 from gateway.http.tls import ClientTls
@@ -40,6 +41,9 @@ from .listeners import host_names, resolve, socket_paths, tls_addresses
 from .membership import HostError, Membership
 from .store_only import StoreOnly
 
+if TYPE_CHECKING:
+    from runners.local_clients import LocalClients
+
 
 @dataclass(frozen=True, slots=True)
 class ClientApi:
@@ -57,6 +61,8 @@ class ClientApi:
     tls: ClientTls | None = None
     #: whether members use TLS with the user's certificates
     has_peer_tls: bool = False
+    #: identifies clients on this machine; None where only the store runs
+    find_origin: FindOrigin | None = None
 
     async def serve(self, actors: HostActors, exporter: Exporter) -> None:
         """Start the actors and wait until they listen; raises :class:`HostError`."""
@@ -68,6 +74,8 @@ class ClientApi:
         fleet = FleetAccess(
             actors.control, socket_paths(self.folder), host_names(config), config.locksmith_clients, config.open_keys
         )
+        if self.find_origin is not None:
+            fleet = replace(fleet, find_origin=self.find_origin)
         system = actors.system
         raft = actors.raft
         tls = dict.fromkeys(tls_addresses(config), self.tls) if self.tls is not None else {}
@@ -127,6 +135,12 @@ class ClientApi:
             listening.set_exception(HostError(str(error)))
         else:
             listening.set_result(None)
+
+
+def find_origin(clients: LocalClients, machine: str, client: tuple[str, int], server: tuple[str, int]) -> Origin:
+    """Return who has connected to a listener of this machine. An agent passes on only the unit."""
+    found = clients.identify(client, server)
+    return Origin(found.is_privileged, PlacedUnit(machine, found.unit) if found.unit else None)
 
 
 def accept_container(actors: HostActors, machine: str, unit: str) -> asyncio.Protocol:

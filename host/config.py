@@ -39,7 +39,7 @@ class ConfigError(Exception):
         self.problems = problems
 
 
-def _option(help_: str, default: str | bool = "") -> Any:
+def _option(help_: str, default: str | bool | None = "") -> Any:
     """A setting with its help text."""
     return field(default=default, metadata={"help": help_})
 
@@ -123,8 +123,8 @@ class HostConfig:
     seal_keys: str = _option(
         "auto (default) or no: whether systemd-creds encrypts the keys that protect secrets.", "auto"
     )
-    open_keys: bool = _option(
-        "Whether clients without a certificate or token may use the key-value API; default: true.", True
+    open_keys: bool | None = _option(
+        "Whether anonymous clients may use all keys of the store, or none; default: those that no unit names.", None
     )
     private_network: bool = _option(
         "Whether this host may set up the private network on its machine, which requires root; default: true.", True
@@ -171,7 +171,7 @@ class HostConfig:
         return "/" + (self.store.removeprefix("etcd://").partition("/")[2].strip("/") or "argosy")
 
 
-_KINDS = {"str": str, "bool": bool, "list[str]": list, "dict[str, str]": dict}
+_KINDS = {"str": str, "bool": bool, "bool | None": bool, "list[str]": list, "dict[str, str]": dict}
 #: The keys of the file, with their types.
 KEYS: dict[str, type] = {setting.name.replace("_", "-"): _KINDS[str(setting.type)] for setting in fields(HostConfig)}
 

@@ -21,6 +21,7 @@ from runners.figures.port import HostMeter
 from runners.ingress.announcer import KeepalivedPort
 from runners.ingress.issuer import HostIssuer
 from runners.ingress.port import HaproxyPort
+from runners.local_clients import LocalClients
 from runners.machine.clock import RealClock, RealRng
 from runners.network.names import HostNames
 from runners.network.port import HostNetwork
@@ -124,6 +125,10 @@ class HostPorts(StorePorts):
             network=self._network,
             names=self._names,
         )
+
+    def local_clients(self, bridge_address: str) -> LocalClients:
+        """Return what identifies the clients on this machine. ``bridge_address`` is the listener's on ``docker0``."""
+        return LocalClients(self._base, self._containers.unit_of, self._processes.unit_of_check, bridge_address)
 
     def close(self) -> None:
         """Close the ports after the actors have stopped; units keep running."""

@@ -9,6 +9,7 @@ import logging
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from actors.host_actors import HostActors, boot, boot_agent
 from actors.machine import RecordChanged
@@ -26,14 +27,14 @@ from transport.identity import IdentityFolder
 from ._reserved_ports import reserved_ports
 from ._store_process import StoreProcess, serve_process
 from .addresses import ask, check_agent, find_moved, follow_voters, keep_published
-from .api import accept_container
+from .api import accept_container, find_origin
 from .client_tls import ServerCertificate, client_tls
 from .config import HostConfig
 from .data_directory import check_data
 from .facts import machine_identity
 from .identity import IdentityGuard
 from .join import join_cluster
-from .listeners import listen_addresses, member_of, published, tls_names
+from .listeners import container_endpoint, listen_addresses, member_of, published, tls_names
 from .membership import HostError, Membership, found_cluster, keyring_path, lock_directory
 from .ports import HostPorts, keyring_file
 from .recovery._takeover import TakeoverWatch, step_aside, stop_leftovers
@@ -119,8 +120,9 @@ class HostProcess(StoreProcess):
             identity = IdentityFolder(self.folder / "identity")
             status = partial(ask, self.actors.raft, Status())
             self._run(ServerCertificate(identity, tls_names(self.config), status, self._ask_control).run())
-        await self._serve_clients(addresses)
         assert self._host_ports is not None
+        clients = self._host_ports.local_clients(urlsplit(container_endpoint(self.config, addresses)).hostname or "")
+        await self._serve_clients(addresses, partial(find_origin, clients, self.membership.machine))
         self._host_ports.store_listeners.serve(partial(accept_container, self.actors, self.membership.machine))
         self._run(self._exchange_addresses())
 

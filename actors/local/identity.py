@@ -48,6 +48,7 @@ class Identity:
     ingress_http: str = ""
     exposed_listeners: tuple[str, ...] = ()  # as in its record
     closes_keys: bool = False
+    opens_keys: bool = False
     #: whether the host can listen inside the network namespaces of containers
     enters_containers: bool = False
 
@@ -92,5 +93,6 @@ class Identity:
             ingress_http=self.ingress_http,
             exposed_listeners=self.exposed_listeners,
             closes_keys=self.closes_keys,
+            opens_keys=self.opens_keys,
             reads_compact=True,
         )

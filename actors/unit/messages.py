@@ -15,6 +15,13 @@ from fleet.unitfile.draft import MachineSpecifiers
 
 
 @dataclass(frozen=True, slots=True)
+class KeysNamedHere:
+    """The machine publishes whether it has had a unit that may name keys, since its host has started."""
+
+    are_named: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Placement:
     """The scheduler's decision that a unit, with this content, belongs here.  ``fence`` only grows."""
 

@@ -19,7 +19,7 @@ def host_options(command: Callable[..., Any]) -> Callable[..., Any]:
     for setting in reversed(fields(HostConfig)):
         name = setting.name.replace("_", "-")
         kind = KEYS[setting.name.replace("_", "-")]
-        flag = f"--{name}/--no-{name}" if setting.default is True else f"--{name}"
+        flag = f"--{name}/--no-{name}" if setting.default in (True, None) else f"--{name}"
         more = {"is_flag": True, "default": None} if kind is bool else {"multiple": kind is not str}
         command = click.option(flag, help=setting.metadata["help"], **more)(command)  # type: ignore[arg-type]
     return command

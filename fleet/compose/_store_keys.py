@@ -30,9 +30,8 @@ def translate(context: Context, unit: Unit) -> None:
         for warning in widenings(context.source.uninterpolated_keys.get(unit.name, ()), listed):
             unit.text.warn(_KEY, warning)
         unit.text.note(_KEY, "clones and previews cannot reach these keys, and 'app backup' does not save them")
-        if unit.service.network_mode == "host":
-            unit.text.warn(_KEY, "with network_mode: host, it uses the machine's own listener, which may allow more")
-        elif (unit.service.environment.get(VARIABLE) or ENDPOINT) != ENDPOINT:
+        has_own_endpoint = (unit.service.environment.get(VARIABLE) or ENDPOINT) != ENDPOINT
+        if has_own_endpoint and unit.service.network_mode != "host":
             unit.text.warn(_KEY, f"its own value of {VARIABLE} turns the keys off; remove it from 'environment'")
 
 

@@ -88,6 +88,7 @@ class MachineRecord(Record, frozen=True):
     ingress_http: str = ""  # [ADDRESS]:PORT on which its ingress would serve HTTP; empty before 0.7.0
     exposed_listeners: tuple[str, ...] = ()  # where other machines reach its API without a client certificate
     closes_keys: bool = False  # its configuration has open-keys = false
+    opens_keys: bool = False  # its configuration has open-keys = true
     lacks_programs: bool = False  # a program of its private network fails, so other machines are preferred
     engine_settings: tuple[str, ...] = ()  # those that are not honoured; see ``fleet/container/_engine_settings.py``
     subnets_max: int = 1  # of the private network, with those that it could still take

@@ -23,6 +23,17 @@ def new_lease(service: str, taken: Container[int]) -> int:
             return lease
 
 
+def new_common_lease() -> int:
+    """Return an id for a new lease that belongs to no service. It is higher than those of all services."""
+    bits = _NUMBER_BITS + _DIGEST_BITS
+    return (1 << bits) | secrets.randbits(bits)
+
+
+def may_be_owned(lease: int) -> bool:
+    """Return whether an id is in the range of those of services."""
+    return 0 < lease >> _DIGEST_BITS < 2**_NUMBER_BITS
+
+
 def is_lease_of(service: str, lease: int) -> bool:
     """Return whether :func:`new_lease` may have returned this id for the service."""
     return lease > 0 and lease == _lease_of(service, lease >> _DIGEST_BITS)

@@ -7,21 +7,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import islice
 from typing import NamedTuple
 
-from brain.auth import READ, WRITE, Grant
-from brain.store import Item, Store, prefix_end
+from brain.auth import WRITE, Grant
+from brain.store import Item, Store
 from fleet import unit_identity
-from fleet.records import ALIVE, MOUNTS_MARK, PLACES, STATES, key_of
+from fleet.records import ALIVE, PLACES, STATES, key_of
 from fleet.wording import first_lines
 
 from ..http.caller import PlacedUnit
+from .unit_grants import UNITS_KEPT_MAX, grants_of_placement, specifiers_of
 
-#: Units whose files are remembered as the rights that they give.
-UNITS_KEPT_MAX = 10_000
 #: The entries that a refusal names, and the characters of each key. gRPC carries it in a header, whose size is limited.
 _SHOWN_ENTRIES_MAX = 10
 _SHOWN_CHARACTERS_MAX = 80
@@ -35,6 +33,11 @@ class UnitTokens:
 
     def grants(self, authorization: str) -> tuple[Grant, ...] | None:
         """The ranges of the unit that sent this header; None if it has no token of a unit that is placed."""
+        holder = self.holder(authorization)
+        return None if holder is None else self.grants_of_placed(holder)
+
+    def holder(self, authorization: str) -> PlacedUnit | None:
+        """Return the unit whose valid token is in this header, if there is one."""
         kind, _, rest = authorization.partition(" ")
         token = rest.strip() if kind.lower() == "bearer" else authorization
         named = unit_identity.holder(token)
@@ -52,7 +55,7 @@ class UnitTokens:
         runs = (run for run in (record, record.get("beside")) if run and run["fence"] == placement.create)
         if not any(unit_identity.is_token(token, run.get("token_hash")) for run in runs):
             return None
-        return self.grants_of_placed(PlacedUnit(machine, unit))
+        return PlacedUnit(machine, unit)
 
     def grants_of_placed(self, placed: PlacedUnit) -> tuple[Grant, ...]:
         """Return the ranges of a unit: those of its placement, and those of its runs that have not stopped yet.
@@ -73,9 +76,8 @@ class UnitTokens:
             is_of_run = partial(_is_placement_of, run)
             if placement is None or not is_of_run(placement):
                 found += islice(filter(is_of_run, past), 1)
-        return tuple(
-            grant for item in found for grant in _grants_of(placed.machine, placed.unit, item.value, alive.value)
-        )
+        machine = specifiers_of(placed.machine, alive.value)
+        return tuple(grant for item in found for grant in grants_of_placement(placed.unit, item.value, machine))
 
 
 class _Run(NamedTuple):
@@ -95,28 +97,6 @@ def _is_placement_of(run: _Run, placement: Item) -> bool:
 @lru_cache(UNITS_KEPT_MAX)
 def _hash_of(placement: bytes) -> str:
     return str(json.loads(placement).get("hash", ""))
-
-
-@lru_cache(UNITS_KEPT_MAX)
-def _grants_of(machine: str, unit: str, placement: bytes, alive: bytes) -> tuple[Grant, ...]:
-    """The rights from ``Keys=`` of a placed unit, in the form of etcd's roles."""
-    from fleet.unitfile import parser  # The program ``etcd`` imports this module, and has no units.
-
-    about = json.loads(alive)
-    here = parser.MachineSpecifiers(machine, about["name"], about["boot_id"])
-    record = json.loads(placement)
-    rights: list[unit_identity.KeyRight] = []
-    for run in filter(None, (record, record.get("previous"))):
-        with suppress(ValueError):  # Such a file does not run there either.
-            rights += parser.load(unit, run["content"].removeprefix(MOUNTS_MARK), here)[0].keys
-    found: list[Grant] = []
-    for right in rights:
-        what = READ + WRITE if right.may_write else READ
-        prefix = right.prefix.encode()  # a * in it is a character like others
-        found.append((what, prefix, prefix_end(prefix)))
-        if right.key and not right.is_prefix:
-            found.append((what, right.key.encode(), None))
-    return tuple(found)
 
 
 def describe(grants: tuple[Grant, ...]) -> str:

@@ -42,8 +42,8 @@ _CODES_OF_STATUS: Final = {
 class ForwardedCall(Forwarding):
     """One call at an agent."""
 
-    def __init__(self, router: Router, voters: list[str], call: GrpcCall) -> None:
-        super().__init__(router, voters, call.caller.has_tls, call.caller.placed)
+    def __init__(self, router: Router, voters: list[str], call: GrpcCall, unit: str = "") -> None:
+        super().__init__(router, voters, call.caller, unit)
         self._call = call
         self._parser = httptools.HttpResponseParser(self)
         self._status = 0

@@ -12,7 +12,8 @@ import os
 import pwd
 import socket
 import struct
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from ipaddress import IPv6Address, ip_address
 from typing import Final
@@ -27,7 +28,7 @@ _CREDENTIALS: Final = struct.Struct("iII")
 
 @dataclass(frozen=True, slots=True)
 class PlacedUnit:
-    """A unit that has connected inside its own container, and the id of its machine."""
+    """A unit, and the id of its machine."""
 
     machine: str
     unit: str
@@ -37,6 +38,46 @@ class PlacedUnit:
         """The name that all instances of the unit's template share. Limits and leases belong to it."""
         template, at, _ = self.unit.partition("@")
         return f"{template}@.service" if at else self.unit
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """Who has connected to a TCP port of a machine. The default stands for a stranger."""
+
+    #: Whether it may use the keys that units name, as root may on a voter.
+    has_all_keys: bool = False
+    unit: PlacedUnit | None = None
+
+
+#: Returns the origin of a connection, given the addresses of its client and its server.
+FindOrigin = Callable[[tuple[str, int], tuple[str, int]], Origin]
+
+
+class Peer:
+    """The other end of a TCP connection. It is identified at most once, when a request depends on it."""
+
+    def __init__(self, client: tuple[str, int], server: tuple[str, int], origin: Origin | None = None) -> None:
+        self._client = client
+        self._server = server
+        self._origin = origin
+
+    def origin(self, find: FindOrigin) -> Origin:
+        """Return who it is."""
+        if self._origin is None:
+            self._origin = find(self._client, self._server)
+        return self._origin
+
+
+def relayed_peer(origin: Origin) -> Peer:
+    """Return the peer of a request that an agent has identified and forwarded."""
+    return Peer(("", 0), ("", 0), origin)
+
+
+def peer_of(transport: asyncio.BaseTransport) -> Peer | None:
+    """Return the other end of a TCP connection, or None if that has been reset already."""
+    client = transport.get_extra_info("peername")
+    server = transport.get_extra_info("sockname")
+    return Peer((client[0], client[1]), (server[0], server[1])) if client and server else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +93,8 @@ class Caller:
     certified: str = ""
     #: the unit in whose container the connection was made; it reaches only its ``Keys=`` and its own leases
     placed: PlacedUnit | None = None
+    #: at a TCP port of the machine
+    peer: Peer | None = field(default=None, compare=False)
 
 
 def caller_of(transport: asyncio.BaseTransport) -> Caller:
@@ -61,7 +104,7 @@ def caller_of(transport: asyncio.BaseTransport) -> Caller:
         return known
     connection = transport.get_extra_info("socket")
     if connection is None or connection.family != socket.AF_UNIX:
-        return Caller()
+        return Caller(peer=peer_of(transport))
     with socket.socket(fileno=os.dup(connection.fileno())) as named:
         credentials = named.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     _, user, _ = _CREDENTIALS.unpack(credentials)

@@ -19,7 +19,7 @@ from transport.subjects import subject_of
 from transport.tls import IdentityError
 from transport.user_tls import UserTls, describe
 
-from .caller import Caller, client_of
+from .caller import Caller, client_of, peer_of
 from .clients import LEAVE_S_MAX, Clients
 from .connection import Connection
 
@@ -124,7 +124,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             return
         # machines and operators are not users, whichever authorities were configured
         user = subject.common_name if subject and self._tls.names_users and not subject.is_of_cluster else ""
-        self.caller = Caller(has_tls=True, certified=user)
+        self.caller = Caller(has_tls=True, certified=user, peer=peer_of(self._socket))
         self._leave()
         self._protocol = Connection(self._clients)
         self._protocol.connection_made(self)

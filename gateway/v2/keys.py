@@ -20,12 +20,13 @@ from brain.tree import TreeError
 from kernel.address import Address
 from kernel.errors import code_of
 
+from ..auth.named_keys import NamedKeys
 from ..auth.password_queue import CHECKS_PER_CLIENT_MAX
 from ..auth.users import Access, basic
 from ..backend import Backend
 from ..http.request import Request
 from ..policy import LOCKSMITH
-from ..subscriptions import Batch, WatchSubscription
+from ..subscriptions import DENIED, Batch, WatchSubscription
 from . import convert
 from .convert import Form, FormError
 from .large_listing import LargeListing, is_large
@@ -85,6 +86,8 @@ class Keys:
         self.operations = {name: [0, 0] for name in COUNTERS}  # [done, refused]
         self._access: Access = backend.access
         self._needs_tokens: bool = backend.policy.keys_are_closed
+        #: None unless the keys that units name are closed.
+        self.named: NamedKeys | None = backend.named_keys if backend.policy.closes_named_keys else None
         fixed = {**backend.cors, "Content-Type": "application/json", "X-Etcd-Cluster-Id": backend.cluster_id}
         self._head = "".join(f"{name}: {value}\r\n" for name, value in fixed.items()).encode()
         self._last_head = b""
@@ -97,7 +100,14 @@ class Keys:
             request.answer(200, b"", "", self.backend.cors)
         elif method not in ("GET", "HEAD", "PUT", "POST", "DELETE"):
             self.backend.plain(request, 405, "Method Not Allowed")
-        elif request.caller.placed is not None:
+        elif self.named is not None and not self.replica().is_current:  # see Backend.must_catch_up
+            _EarlyRequest(self, request).start()
+        else:
+            self.authorize(request)
+
+    def authorize(self, request: Request) -> None:
+        """Identify the user of a request if that is necessary, and run it."""
+        if request.caller.placed is not None:
             KeysRequest(self, request, is_open=False).run(True, None)
         elif self._needs_tokens or self._access.state().enabled:
             identify(self.backend, request, KeysRequest(self, request, is_open=False).run)
@@ -123,22 +133,49 @@ class Keys:
         return self._last_head
 
 
+class _EarlyRequest:
+    """A request that waits until this host's copy of the store has caught up after its start."""
+
+    def __init__(self, keys: Keys, request: Request) -> None:
+        self._keys = keys
+        self._request = request
+        self._is_gone = False
+
+    def start(self) -> None:
+        self._request.on_close = self._leave
+        self._keys.peer.ask_back(Query(lambda store: None, False, REQUEST_S_MAX), self._proceed)
+
+    def _leave(self) -> None:
+        self._is_gone = True
+
+    def _proceed(self, _: object, error: BaseException | None) -> None:
+        if self._is_gone:
+            return
+        self._request.on_close = None
+        if error is None:
+            self._keys.authorize(self._request)
+        else:
+            KeysRequest(self._keys, self._request, is_open=False).fail(error)
+
+
 class KeysRequest:
     """One request to ``/v2/keys``."""
 
     def __init__(self, keys: Keys, request: Request, is_open: bool) -> None:
-        """``is_open``: whether keys may be used without a password or a token."""
+        """``is_open``: whether the keys that no unit names may be used without a password or a token."""
         self.keys = keys
         self.backend = keys.backend
         self._is_open = is_open
         self.request = request
         self.path = ""
         self.form = _NO_FORM
+        self._user: str | None = None
         self._counter = ""  # of a write, in COUNTERS
 
     def run(self, known: bool, user: str | None) -> None:
         """Answer the request; the arguments are the result of :func:`identify`."""
         request = self.request
+        self._user = user
         try:
             self.path = convert.path_of(request.path)
             body = request.body if request.method in ("PUT", "POST") else b""
@@ -152,8 +189,12 @@ class KeysRequest:
                 raise FormError(110, "keys below /_argosy are Argosy's own")
             convert.check(request.method, self.form)
             reads = request.method in ("GET", "HEAD")
-            if not known or not (self._is_open or self._allowed(user, READ if reads else WRITE, key)):
-                raise FormError(110, (known and self.backend.policy.denial(request, user)) or REFUSED)
+            if not known:
+                raise FormError(110, REFUSED)
+            if not self._is_open or self._is_near_named_keys(key):
+                refusal = self._refusal(READ if reads else WRITE, key)
+                if refusal:
+                    raise FormError(110, refusal)
             if not reads and self._touches_protected_lock(key):
                 raise FormError(110, LOCKSMITH)
             if reads:
@@ -170,14 +211,62 @@ class KeysRequest:
         touches = key.startswith(SEMAPHORES) or SEMAPHORES.startswith(key + b"/")
         return touches and self.backend.policy.protects_lock(self.request, SEMAPHORES)
 
-    def _allowed(self, user: str | None, what: str, key: bytes) -> bool:
-        """A recursive request needs all that lies below as well."""
-        if not self.backend.policy.allows(self.request, user, what, key):
-            return False
-        if not self.form.flag("recursive"):
-            return True
+    def _is_near_named_keys(self, key: bytes) -> bool:
+        """Whether a unit names a key that begins with this one."""
+        named = self.keys.named
+        return named is not None and bool(named.within(key, prefix_end(key)))
+
+    def _refusal(self, what: str, key: bytes) -> str:
+        """Why the caller may not make this request; empty if it may."""
+        refusal = self._range_refusal(what, key, None)
+        if refusal:
+            return refusal
         below = key if key.endswith(b"/") else key + b"/"
-        return self.backend.policy.allows(self.request, user, what, below, prefix_end(below))
+        if self.form.flag("recursive"):
+            return self._range_refusal(what, below, prefix_end(below))
+        if what == READ or not self._is_limited_by_names():
+            return ""
+        if self.request.method == "POST":  # The new key's name is a number.
+            return self._named_refusal(what, below + b"0", prefix_end(below + b"9"))
+        if self.form.ttl_ms() is not None:  # A directory that expires takes its keys with it.
+            return self._named_refusal(what, below, prefix_end(below))
+        return ""
+
+    def _is_limited_by_names(self) -> bool:
+        return self.keys.named is not None and self.backend.policy.is_limited(self.request, self._user)
+
+    def _range_refusal(self, what: str, key: bytes, end: bytes | None) -> str:
+        policy = self.backend.policy
+        if policy.allows(self.request, self._user, what, key, end):
+            return ""
+        return policy.denial(self.request, self._user, key, end) or REFUSED
+
+    def _named_refusal(self, what: str, key: bytes, end: bytes | None) -> str:
+        """The same for the named keys of a range, where etcd's roles ask for no permission."""
+        for low, high in self.backend.named_keys.within(key, end):
+            refusal = self._range_refusal(what, low, high)
+            if refusal:
+                return refusal
+        return ""
+
+    def _listing_refusal(self, directory: Node | None) -> str:
+        """A listing shows the values of the directory's own keys. None stands for one that is still to be read."""
+        if not self._is_near_named_keys(self.path.encode()) or not self._is_limited_by_names():
+            return ""
+        low, high = tree.bounds(self.path)
+        refusal = self._named_refusal(READ, low, high)
+        if not refusal or directory is None:
+            return refusal
+        for node in directory.nodes or ():
+            refusal = "" if node.value is None else self._named_refusal(READ, node.path.encode(), None)
+            if refusal:
+                return refusal
+        return ""
+
+    def watch_check(self) -> Callable[[], str] | None:
+        """Return a function that says why this request's watch must end, or None if it never has to."""
+        refusal = partial(self._refusal, READ, self.path.encode())
+        return self.backend.policy.watch_check(self.request, self._user, refusal)
 
     def head(self, revision: int) -> bytes:
         """The rendered headers of an answer."""
@@ -195,6 +284,8 @@ class KeysRequest:
             self.refuse(error.number, error.cause, error.index)
         elif isinstance(error, StoreError) and error.code == "compacted":
             self.refuse(401, str(error), 0)
+        elif isinstance(error, StoreError) and error.code == DENIED:
+            self.refuse(110, str(error), 0)
         elif isinstance(error, (ReplicaError, StoreError)):
             self.refuse(300, f"{error.code}: {error}", 0)
         else:
@@ -253,6 +344,12 @@ class KeysRequest:
         self.keys.count("gets", error)
         if error is not None:
             self.fail(error)
+            return
+        refusal = ""
+        if found is None or found[1].nodes:
+            refusal = self._listing_refusal(None if found is None else found[1])
+        if refusal:
+            self.refuse(110, refusal, 0)
         elif found is None or (found[1].nodes and is_large(found[1])):
             self.backend.large_reads.add(LargeListing(self, self.path, self.form.flag("recursive"), found))
         else:
@@ -278,6 +375,7 @@ class _WatchRequest:
     def start(self) -> None:
         self._request.on_close = self._subscription.close
         self._request.on_drain = self._subscription.resume
+        self._subscription.end_when(self._keys.watch_check())
         self._subscription.open()
 
     def watching(self, revision: int) -> None:
@@ -304,6 +402,8 @@ class _WatchRequest:
         """End the watch with its error, usually that the history was compacted."""
         if code_of(error) != "compacted":
             if self._begun:
+                if code_of(error) == DENIED:
+                    self._request.chunk(convert.dumps(convert.error_json(110, str(error), 0)))
                 self._request.end()
             else:
                 self._keys.fail(error)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-import secrets
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from actors.replica.messages import NO_LEADER, Propose, Query, ReplicaStatus, Status
@@ -16,7 +16,7 @@ from kernel.errors import ArgosyError, Grpc, code_of
 from ..auth import _own_leases
 from ..backend import Backend
 from ..members import MemberError, number_of
-from ..policy import CLOSED, CONFINED, LOCKSMITH, Right, is_method_of_containers
+from ..policy import CLOSED, CONFINED, FOREIGN_LEASE, LOCKSMITH, Right, is_method_of_containers
 from .convert import V3Error, auth_error, error_of
 from .exchange import Document, Exchange, Header
 
@@ -64,10 +64,20 @@ class Call:
         policy = self.backend.policy
         if not policy.allows(self.exchange, self.user, what, key, end):
             # ``etcdctl endpoint health`` reads this key, and knows a store that works by etcd's exact words.
-            is_probe = self.placed is not None and (what, key, end) == (auth.READ, b"health", None)
-            raise _denied("" if is_probe else policy.denial(self.exchange, self.user))
+            is_probe = (what, key, end) == (auth.READ, b"health", None)
+            raise _denied("" if is_probe else policy.denial(self.exchange, self.user, key, end))
         if what == auth.WRITE and policy.protects_lock(self.exchange, key, end):
             raise _denied(LOCKSMITH)
+
+    def watch_check(self, key: bytes, end: bytes | None) -> Callable[[], str] | None:
+        """Return a function that says why a new watch of a range must end, or None if it never has to."""
+        return self.backend.policy.watch_check(self.exchange, self.user, partial(self._read_refusal, key, end))
+
+    def _read_refusal(self, key: bytes, end: bytes | None) -> str:
+        policy = self.backend.policy
+        if policy.allows(self.exchange, self.user, auth.READ, key, end):
+            return ""
+        return policy.denial(self.exchange, self.user, key, end) or "the caller may no longer read these keys"
 
     @property
     def is_restricted(self) -> bool:
@@ -90,18 +100,23 @@ class Call:
 
     def new_lease(self) -> int:
         """Return an id for a new lease of the caller."""
-        if self.placed is None:
-            return secrets.randbits(62) + 1
-        return _own_leases.new_lease(self.placed.service, self.backend.store().leases)
+        service = self.backend.policy.service_of(self.exchange)
+        if not service:
+            return _own_leases.new_common_lease()
+        return _own_leases.new_lease(service, self.backend.store().leases)
 
     def may_see_lease(self, lease: int) -> bool:
         """Return False if a unit calls from its container, and the lease is not one of its service."""
         return self.placed is None or _own_leases.is_lease_of(self.placed.service, lease)
 
     def need_own_lease(self, lease: int) -> None:
-        """Raise unless the caller may see a lease. The id 0 stands for none."""
-        if lease and not self.may_see_lease(lease):
+        """Raise if a lease is not the caller's to use, whichever keys it has. The id 0 stands for none."""
+        if not lease:
+            return
+        if not self.may_see_lease(lease):
             raise _denied(CONFINED)
+        if self.placed is None and self.backend.policy.is_foreign_lease(self.exchange, self.user, lease):
+            raise _denied(FOREIGN_LEASE)
 
     def need_method(self, path: str) -> None:
         """Raise if a unit calls from its container, and the method is not open to containers."""
@@ -109,9 +124,28 @@ class Call:
             raise _denied(CONFINED)
 
     def need_lease(self, lease: int) -> None:
-        """Raise if the caller is restricted, and the lease is another service's or has a key that it may not write."""
+        """Raise unless the caller may attach keys to a lease."""
         self.need_own_lease(lease)
-        held = self.backend.store().leases.get(lease) if lease and self.is_restricted else None
+        if lease and self.is_restricted:
+            self._need_keys_of(lease)
+
+    def need_renewal(self, lease: int) -> None:
+        """Raise if a lease has a key that the caller may not write, and so may not keep alive."""
+        if self.is_restricted or self.backend.policy.is_limited(self.exchange, self.user):
+            self._need_keys_of(lease)
+
+    def may_list_lease(self, keys: set[bytes]) -> bool:
+        """Return whether the caller may read all keys of a lease."""
+        policy = self.backend.policy
+        if not keys or policy.allows(self.exchange, self.user, auth.READ, min(keys), max(keys) + b"\0"):
+            return True
+        for key in keys:  # noqa: SIM110 - a compiled generator would not stop at the first refusal
+            if not policy.allows(self.exchange, self.user, auth.READ, key):
+                return False
+        return True
+
+    def _need_keys_of(self, lease: int) -> None:
+        held = self.backend.store().leases.get(lease)
         if held is None or not held.keys:
             return
         if not self.backend.policy.allows(self.exchange, self.user, auth.WRITE, min(held.keys), max(held.keys) + b"\0"):

@@ -11,6 +11,7 @@ from brain.kv import Found, Pair
 from brain.store import OWN_PREFIX, Event, Item, StoreError
 from kernel.errors import OUTCOMES, ArgosyError, Grpc, code_of
 
+from ..subscriptions import DENIED
 from .encoding import Form, b64, lean
 from .messages import COMPARED, PERMISSION, RESULT, TARGET
 
@@ -118,6 +119,8 @@ def error_of(error: BaseException) -> V3Error:
     code = code_of(error)
     if code in SENTENCES:
         return refusal(code)
+    if code == DENIED:
+        return V3Error(Grpc.PERMISSION_DENIED, f"etcdserver: permission denied: {error}")
     if isinstance(error, StoreError):
         return V3Error(Grpc.INVALID_ARGUMENT, f"etcdserver: {error}")
     return V3Error(Grpc.UNAVAILABLE, "etcdserver: the store is not available on this host at the moment")

@@ -43,14 +43,31 @@ class V3Request(Call):
         try:
             if path in STREAMS:
                 self._run_stream(path)
+            elif self._must_wait(path):
+                self._run_when_current(path, self.exchange.message())
             else:
-                message = self.exchange.message()
-                self._admit(path)
-                PATHS[path](self, message)
+                self._run_message(path, self.exchange.message())
         except MemberError as of_members:
             self.exchange.refuse(of_members.v3)
         except V3Error as error:
             self.exchange.refuse(error)
+
+    def _run_message(self, path: str, message: Message) -> None:
+        self._admit(path)
+        PATHS[path](self, message)
+
+    def _must_wait(self, path: str) -> bool:
+        if not self.backend.must_catch_up() or not path.startswith(V3_KEY_METHODS):
+            return False
+        return self.backend.has_leader() or not self.exchange.needs_leader
+
+    def _run_when_current(self, path: str, message: Message) -> None:
+        def run(_: object) -> None:
+            if not self.exchange.done:
+                self._run_message(path, message)
+
+        self.exchange.on_close(None)  # so that it notices when the client is gone
+        self.query(lambda store: None, run, serializable=True)
 
     def _run_stream(self, path: str) -> None:
         """A body with many messages is read in several turns, and only for a caller who may send it.
@@ -183,7 +200,7 @@ class V3Request(Call):
         limit = self._limit_of(txn)
         for need in convert.needs_of_txn(m):
             self.need(*need)
-        if self.is_restricted:
+        if self.backend.policy.closes_leases or self.is_restricted:
             for lease in convert.leases_of_txn(m):
                 self.need_lease(lease)
 
@@ -314,6 +331,8 @@ class V3Request(Call):
         def read_store(store: Store) -> tuple[list[int], list[bytes]]:
             leases = [lease for lease in sorted(store.leases) if not store.is_own_lease(lease)]
             leases = list(filter(self.may_see_lease, leases))
+            if not self.is_restricted and self.backend.policy.is_limited(self.exchange, self.user):
+                leases = [lease for lease in leases if self.may_list_lease(store.leases[lease].keys)]
             checked = leases if self.is_restricted else []
             return leases, sorted([key for lease in checked for key in store.leases[lease].keys])
 

@@ -129,6 +129,7 @@ class Observe:
         self._shown: tuple[bytes, int] = (b"", 0)
         prefix = name + b"/"
         self._subscription = WatchSubscription(call.backend, prefix, prefix_end(prefix), 0, self)
+        self._subscription.end_when(call.watch_check(prefix, prefix_end(prefix)))
 
     def start(self) -> None:
         """Start watching the election."""

@@ -157,10 +157,11 @@ class KeepAlives:
         leases = [m["ID"] if m["ID"] > 0 and not store.is_own_lease(m["ID"]) else 0 for m in batch]
         try:
             self._call.identify()  # a token may have ended while the stream was open
+            self._call.need_token()
             for m in batch:
                 self._call.need_own_lease(m["ID"])
             for lease in set(leases):
-                self._call.need_lease(lease)
+                self._call.need_renewal(lease)
         except V3Error as error:
             self._close()
             self._call.exchange.refuse(error)

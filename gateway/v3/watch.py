@@ -196,6 +196,7 @@ class WatchStream:
         if watch.wants_progress:
             self._progress.notify_periodically()
         self._creating = True
+        watch.subscription.end_when(self._call.watch_check(asked["key"], convert.end_of(asked["range_end"])))
         watch.subscription.open()
 
     def _refusal(self, asked: Message) -> str:

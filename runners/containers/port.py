@@ -43,7 +43,7 @@ from .guard_contacts import GuardContacts
 from .handle import ContainerHandle
 from .host_names import last_naming
 from .kept_volumes import declared_paths
-from .record import CLUSTER, HOLDS, MACHINE, ContainerContext, owner_of
+from .record import CLUSTER, HOLDS, MACHINE, ContainerContext, ContainerRecord, owner_of
 from .secrets import ContainerSecrets
 from .throwaway import run_throwaway
 
@@ -137,6 +137,20 @@ class Containers(workloads.Containers):
         is_busy = "contacts" in self._tasks and not self._tasks["contacts"].done()
         if not is_busy and not self._contacts.is_current(voters):
             self._tasks["contacts"] = self._loop.create_task(update())
+
+    def unit_of(self, container: str) -> str:
+        """Return the local name of the unit that a container runs, or an empty string if it runs none.
+
+        The records answer for containers that this host process has not adopted yet.
+        """
+        for unit, handle in self._open_handles().items():
+            if handle.runs(container):
+                return unit
+        for unit in self.existing():
+            running = ContainerRecord.read(self.folder(unit)).running
+            if running is not None and running.id == container:
+                return unit
+        return ""
 
     def image_volumes(self, unit: str) -> Sequence[str]:
         return declared_paths(self.folder(unit))

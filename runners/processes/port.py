@@ -96,6 +96,10 @@ class Processes(workloads.Processes):
         self._probes.add(task)
         task.add_done_callback(self._probes.discard)
 
+    def unit_of_check(self, pid: int) -> str:
+        """Return the unit whose health a process checks, or an empty string."""
+        return self._prober.checked_units.get(pid, "")
+
     def try_programs(self, done: Callable[[str | None], None]) -> None:
         self._in_thread(done, programs.first_failure)
 

@@ -48,6 +48,8 @@ class Prober:
         self._processes_of = processes_of
         self._known: dict[str, tuple[frozenset[str], _Listener]] = {}  # by unit: sockets that are known to be its own
         self._commands: set[asyncio.Future[int]] = set()  # held until they have ended, also after a timeout
+        #: The unit that each running command checks, by process id.
+        self.checked_units: dict[int, str] = {}
 
     def forget(self, unit: str) -> None:
         """The unit left this machine."""
@@ -146,6 +148,9 @@ class Prober:
         ended = asyncio.ensure_future(_exit_status(process))
         self._commands.add(ended)
         ended.add_done_callback(self._commands.discard)
+        if probe.instance is not None:
+            self.checked_units[process.pid] = probe.instance.unit
+            ended.add_done_callback(lambda _: self.checked_units.pop(process.pid, None))
         try:
             code = await asyncio.shield(ended)
         except asyncio.CancelledError:

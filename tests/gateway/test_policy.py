@@ -10,6 +10,7 @@ import pytest
 
 from brain import commands
 from brain.store import Store
+from gateway.auth.named_keys import NamedKeys
 from gateway.auth.unit_tokens import UnitTokens
 from gateway.auth.users import Access
 from gateway.http.caller import Caller
@@ -25,7 +26,8 @@ def policy_of(has_fleet: bool, has_auth: bool) -> Policy:
         store.apply(0, commands.auth(commands.auth_enable("secret", guest=False)))
     control: Any = None
     fleet = FleetAccess(control, (Path("/run/argosy.sock"),), frozenset()) if has_fleet else None
-    return Policy(fleet, Access(lambda: store, lambda work, then: None, lambda: 0.0), UnitTokens(lambda: store))
+    access = Access(lambda: store, lambda work, then: None, lambda: 0.0)
+    return Policy(fleet, access, UnitTokens(lambda: store), NamedKeys(lambda: store))
 
 
 def test_every_v3_method_has_a_handler_and_a_right() -> None:

@@ -54,7 +54,12 @@ class Member(FakeBackend):
             **parts, after=self._after, settings=ApiSettings(progress_s=PERIOD_S), watches=Counter()
         )
         call: Any = SimpleNamespace(
-            backend=backend, exchange=self, header=int, identify=lambda: None, need=lambda *_: None
+            backend=backend,
+            exchange=self,
+            header=int,
+            identify=lambda: None,
+            need=lambda *_: None,
+            watch_check=lambda *_: None,
         )
         WatchStream(call, self._requests).start()
 

@@ -29,6 +29,7 @@ from ...call import Call
 from ...troubles import _other_networks, shared_names, tunnels
 from ...verbs.app import AppPlan, ServiceChange
 from ...verbs.rows import PlanRow
+from ..unit.closing_keys import closing_keys
 from ..unit.plans import DIFF_LINES_MAX, predict
 from .app_drafts import Draft
 
@@ -83,6 +84,8 @@ async def plan_of(
     data = draft.data
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
     notes += _about_due_jobs(draft)
+    for unit, sentence in closing_keys(call, files).items():
+        notes.append(f"note: {differences.service_of(draft.name, unit)} {sentence}")
     if draft.maintenance is not None:
         stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
         notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")

@@ -55,6 +55,7 @@ from ...troubles import volatile_paths
 from ...verbs.deploy import ApplyArguments, PlanArguments
 from ...verbs.rows import PlanRow
 from . import handovers
+from .closing_keys import closing_keys
 from .gates import gates_of, in_order
 from .scaling import surplus
 from .versions import transact
@@ -175,9 +176,11 @@ async def _make(call: Call, args: PlanArguments) -> ApplyPlan:
     if verdict.is_guess and not args.prune and not origin.listed:
         origin = replace(origin, place="")  # whose files these are stays open until an apply that prunes
     gates = gates_of(call.fleet, checked, {row.unit: row.change for row in rows}, timed)
+    closing = closing_keys(call, checked)
     for row in rows:
         if (gate := gates.get(row.unit)) is not None and gate.jobs and not row.reason:
             row.reason = f"after {', '.join(gate.jobs)}"
+        row.reason = "; ".join(filter(None, (row.reason, closing.get(row.unit))))
     origin = replace(origin, application=verdict.application)
     for unit, spec in specs.items():
         warnings += second_writers(spec, files[unit], counts.get(unit, len(seen[unit].instances)), spec.update.order)
