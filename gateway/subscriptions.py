@@ -213,28 +213,21 @@ class _Rechecks:
     def __init__(self, source: EventSource) -> None:
         self._source = source
         self.subscriptions: set[WatchSubscription] = set()
-        self._left: list[WatchSubscription] = []  # of this round
+        self._left: set[WatchSubscription] = set()  # of this round
         self._version = 0  # of the rights, at the last round
         self._is_due = False
 
-    def add(self, subscription: WatchSubscription) -> None:
-        """Check a subscription from now on."""
-        self.subscriptions.add(subscription)
-        self._schedule()
-
-    def _schedule(self) -> None:
-        if self.subscriptions and not self._is_due:
+    def store_changed(self) -> None:
+        """Plan a round if rights may have changed. One round serves all changes until it begins."""
+        if self.subscriptions and not self._is_due and self._source.rights_version() != self._version:
             self._is_due = True
             self._source.after(RECHECK_S, self._begin_round)
 
     def _begin_round(self) -> None:
         self._is_due = False
-        self._schedule()
-        version = self._source.rights_version()
-        if version != self._version and not self._left:
-            self._version = version
-            self._left = list(self.subscriptions)
-            self._source.turns.add(self)
+        self._version = self._source.rights_version()
+        self._left |= self.subscriptions
+        self._source.turns.add(self)
 
     def step(self) -> bool:
         """Check one subscription."""
@@ -365,6 +358,7 @@ class WatchSubscriptions:
             self._events.append(event)
             self._bytes += bytes_of(event)
         self._received_up_to = events[-1].revision
+        self.rechecks.store_changed()
         self._source.turns.add(self)
         if self._watch_number and (self._bytes > EVENTS_BYTES_MAX or not self._ranges):
             self._store_watch = None
@@ -417,7 +411,7 @@ class WatchSubscription:
         if refusal is not None:
             self._refusal = refusal
             self._checked = self._source.rights_version()
-            self._source.subscriptions.rechecks.add(self)
+            self._source.subscriptions.rechecks.subscriptions.add(self)
 
     def check_right(self) -> None:
         """End the watch if its reader has lost the right to it."""

@@ -49,6 +49,15 @@ class NamedKeys:
         self.version()
         return not self._starts
 
+    def has_prefix(self, prefix: bytes) -> bool:
+        """Return whether a named key begins with these bytes."""
+        if self.is_empty():
+            return False
+        following = bisect_right(self._starts, prefix)
+        if following and (not self._ends[following - 1] or prefix < self._ends[following - 1]):
+            return True
+        return following < len(self._starts) and self._starts[following].startswith(prefix)
+
     def within(self, key: bytes, end: bytes | None) -> list[Span]:
         """Return the parts of a range that are named. An end of None stands for one key."""
         self.version()

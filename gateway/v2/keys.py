@@ -214,7 +214,7 @@ class KeysRequest:
     def _is_near_named_keys(self, key: bytes) -> bool:
         """Whether a unit names a key that begins with this one."""
         named = self.keys.named
-        return named is not None and bool(named.within(key, prefix_end(key)))
+        return named is not None and named.has_prefix(key)
 
     def _refusal(self, what: str, key: bytes) -> str:
         """Why the caller may not make this request; empty if it may."""

@@ -373,6 +373,10 @@ class ContainerHandle(Handle):
         """The id of the unit's container; empty if it has none."""
         return self._current.id if self._current is not None else ""
 
+    def runs(self, container: str) -> bool:
+        """Return whether a container is the unit's. Its program may run before the engine has answered the start."""
+        return container == self.container_id or (self._start is not None and container in self._start.sent)
+
     def _is_current(self, container: ContainerState) -> bool:
         return self._current is not None and self._current.id == container.id
 

@@ -301,11 +301,15 @@ def watches_of(voter: Voter, key: str, token: str = "") -> list[Client]:
     ]
 
 
-def publish(voter: Voter, key: bytes, value: bytes) -> None:
-    _, events = voter.store.apply(0, commands.put(key, value))
+def commit(voter: Voter, command: commands.Command) -> None:
+    _, events = voter.store.apply(0, command)
     subscriptions = voter.backend.subscriptions
     subscriptions.receive(subscriptions._store_watch, events)
     voter.wait()
+
+
+def publish(voter: Voter, key: bytes, value: bytes) -> None:
+    commit(voter, commands.put(key, value))
 
 
 def have_seen(watches: list[Client], value: bytes) -> list[bool]:
@@ -317,10 +321,10 @@ def test_a_watch_ends_with_its_token(open_keys: bool | None) -> None:
     voter = Voter(open_keys)
     watches = watches_of(voter, "/pay", TOKEN)
     voter.run_unit("other.service", "/other read")
-    voter.wait(RECHECK_S)
     publish(voter, b"/pay/payout", b"before")
-    assert all(have_seen(watches, b"before"))
-    voter.store.apply(0, commands.delete(STATES + b"m/pay.service"))
+    voter.wait(RECHECK_S)
+    assert all(have_seen(watches, b"before")) and len(voter.backend.subscriptions) == len(watches)
+    commit(voter, commands.delete(STATES + b"m/pay.service"))
     voter.wait(RECHECK_S)
     assert all(have_seen(watches, b"token has ended"))
     assert not len(voter.backend.subscriptions)

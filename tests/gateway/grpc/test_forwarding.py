@@ -17,6 +17,7 @@ from kernel.errors import Grpc
 from ..server import Server, until, with_server
 from .client import KEEPALIVE, PUT, WATCH, GrpcClient, message
 
+NO_UNIT = [b"x-argosy-unit", b""]
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
@@ -61,7 +62,7 @@ async def test_a_put_is_a_request_to_the_json_gateway(server: Server, answer: by
     voters, client = Voters(server), GrpcClient(server)
     await client.call(PUT, message("PutRequest", key=b"k"), token="t")
     await voters.answer(0, [1, answer, True])
-    headers = [[b"authorization", b"t"], [b"accept", b"application/grpc"]]
+    headers = [[b"authorization", b"t"], [b"accept", b"application/grpc"], NO_UNIT]
     assert voters.asked == [RelayOpen("POST", "/v3/kv/put", "", headers, b'{"key":"aw=="}', False, True)]
     assert await client.outcome() == outcome
 
@@ -93,7 +94,7 @@ async def test_a_health_check_tries_every_voter(server: Server) -> None:
     await client.call("/grpc.health.v1.Health/Check", message("HealthCheckRequest"))
     for index in (0, 1):
         await voters.answer(index, None, TimeoutError())
-    assert voters.asked == [RelayOpen("GET", "/health", "exclude=MACHINE", [], b"", False, True)] * 2
+    assert voters.asked == [RelayOpen("GET", "/health", "exclude=MACHINE", [NO_UNIT], b"", False, True)] * 2
     assert await client.outcome() == (message("HealthCheckResponse", status=2), Grpc.OK, "")
 
 
@@ -105,7 +106,7 @@ async def test_a_watch_stream_ends_with_the_error_of_the_voter(server: Server) -
     lines = b'{"result":{"created":true}}\n{"error":{"grpc_code":16,"message":"expired"}}\n'
     await voters.answer(2, [5, CHUNKED + chunk(lines) + chunk(b""), True])
     assert voters.asked == [
-        RelayOpen("POST", "/v3/watch", "", [], b"", True, True),
+        RelayOpen("POST", "/v3/watch", "", [NO_UNIT], b"", True, True),
         RelayBody(5, b'{"cancel_request":{"watch_id":-1}}', True),
         RelayMore(5, 20_000),
         RelayClose(5),
@@ -131,4 +132,4 @@ async def test_the_voter_learns_that_a_call_requires_a_leader(server: Server) ->
     voters, client = Voters(server), GrpcClient(server)
     await client.call(WATCH, b"", end=False, hasleader="true")
     await until(lambda: voters.asked, "the request")
-    assert voters.asked[0].headers == [[b"grpc-metadata-hasleader", b"true"]]
+    assert voters.asked[0].headers == [[b"grpc-metadata-hasleader", b"true"], NO_UNIT]

@@ -118,3 +118,13 @@ def test_a_unit_needs_no_token_also_after_restarts(hosts: Hosts, number: int, ro
     os.kill(pid, signal.SIGKILL)
     wait_until("its end", lambda: not Path(f"/proc/{pid}").exists())
     await_read(f"third-{role}")
+
+
+@MACHINES
+def test_a_watch_without_events_ends_with_its_token(hosts: Hosts, number: int, role: str) -> None:
+    token = hosts.ok("unit", "exec", f"on-{role}", "--", "printenv", "ARGOSY_TOKEN").strip()
+    watch = curl(hosts, number, "/pay/quiet?wait=true", "-ND-", f"-m{PATIENCE_S}", f"-HAuthorization: Bearer {token}")
+    with subprocess.Popen([*NOBODY, *watch], stdout=subprocess.PIPE, text=True, env={"PATH": os.defpath}) as watcher:
+        assert "200" in watcher.stdout.readline()
+        hosts.ok("unit", "restart", f"on-{role}")
+        assert "token has ended" in watcher.stdout.read()
