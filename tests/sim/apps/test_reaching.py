@@ -220,6 +220,9 @@ def test_the_plan_warns_of_an_address_that_the_clusters_range_hides(shop):
     plan = shop.run(1, "plan")
     assert re.findall(r"names (\S+), which is in the cluster's own range", plan) == ["10.130.0.5", "10.140.7.7"]
     assert "'argosy network enable --container-range'" in plan
+    shop.write(web={"env_file": "web.env"})
+    (shop.folder / "web.env").write_text("ERP=10.130.0.6")
+    assert "names 10.130.0.6, which is in the cluster's own range" in shop.run(1, "plan")
 
 
 def test_the_doctor_suggests_fewer_ingresses_and_one_command_limits_or_moves_them(shop, monkeypatch):

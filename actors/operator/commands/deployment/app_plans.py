@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -31,6 +31,7 @@ from ...verbs.app import AppPlan, ServiceChange
 from ...verbs.rows import PlanRow
 from ..unit.closing_keys import closing_keys
 from ..unit.plans import DIFF_LINES_MAX, predict
+from ._private_changes import PrivateChanges
 from .app_drafts import Draft
 
 
@@ -181,9 +182,19 @@ def _usual_reason(draft: Draft, name: str, is_rollback: bool) -> str:
 
 
 async def with_summary(
-    call: Call, draft: Draft, plan: AppPlan, reading: Reading | None, search: Search | None, is_rollback: bool = False
+    call: Call,
+    draft: Draft,
+    plan: AppPlan,
+    reading: Reading | None,
+    search: Search | None,
+    is_rollback: bool = False,
+    private_values: Mapping[str, bytes] | None = None,
 ) -> AppPlan:
-    """Add what a client needs to say little: the changes in the project's terms, and which notes are old or false."""
+    """Add what a client needs to say little: the changes in the project's terms, and which notes are old or false.
+
+    ``private_values`` has those that a plan has not stored, as in its evidence.
+    """
+    private = PrivateChanges(call, draft.name, private_values or {})
     if reading is None and search is None and draft.record is not None:  # The files come from an earlier release.
         reading = draft.record.reading_of(draft.record.current)
     is_compose = reading is not None and reading.kind != "units"
@@ -192,16 +203,20 @@ async def with_summary(
     pace = Pace(call.actor)
     summary = []
     for row in (row for row in plan.rows if row.unit in draft.changes):
-        change = _change_of(call, draft, row, is_compose, is_rollback)
+        change = await _change_of(call, draft, private, row, is_compose, is_rollback)
         summary.append(replace(change, service=written.get(change.service, change.service)))
         if row.change == Change.UPDATE:
             await pace.spend(2 * len(draft.new.parts[row.unit].content))
     notes = [*plan.notes, *_about_order(draft, is_compose)]
     known_notes = await _known_notes(call, draft)
+    hidden = await private.address_warnings({unit: part.content for unit, part in draft.new.parts.items()})
+    plan = replace(plan, warnings=[*plan.warnings, *(text for text in hidden if text not in plan.warnings)])
     return replace(plan, summary=summary, notes=notes, known_notes=known_notes, facts=facts_of(draft.new.texts()))
 
 
-def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool, is_rollback: bool) -> ServiceChange:
+async def _change_of(
+    call: Call, draft: Draft, private: PrivateChanges, row: PlanRow, is_compose: bool, is_rollback: bool
+) -> ServiceChange:
     """Describe what a release does with the file in one row of its plan."""
     service = differences.service_of(draft.name, row.unit)
     part = draft.new.parts.get(row.unit)
@@ -213,15 +228,14 @@ def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool, is_roll
     if part is None:
         return ServiceChange(service, ["removed"])
     if row.change == Change.CREATE and draft.changes.get(other) is Change.DESTROY:
-        return _change_of_form(call, draft, row.unit, other)
+        return await _change_of_form(call, draft, private, row.unit, other)
     if row.change == Change.CREATE or stored is None:
         details = [f"new, on {row.machine}" if row.machine else "new", row.reason]
         return ServiceChange(service, list(filter(None, details)), HAS_ROUTES in facts_of([part.content]))
     details = []
     changes_routes = False
     if row.change == Change.UPDATE:
-        old = differences.Version(draft.name, unmarked(stored.content), is_compose)
-        new = differences.Version(draft.name, unmarked(part.content), is_compose)
+        old, new = await private.versions((row.unit, stored.content), (row.unit, part.content), is_compose)
         details += differences.describe(draft.name, old, new)
         details += partitions.changes(row.unit, stored.content, part.content)
         changes_routes = old.routes != new.routes
@@ -235,12 +249,11 @@ def _change_of(call: Call, draft: Draft, row: PlanRow, is_compose: bool, is_roll
     return ServiceChange(service, details or ["starts again"], changes_routes)
 
 
-def _change_of_form(call: Call, draft: Draft, unit: str, previous: str) -> ServiceChange:
+async def _change_of_form(call: Call, draft: Draft, private: PrivateChanges, unit: str, previous: str) -> ServiceChange:
     """Describe a Compose service that gains or loses ``deploy.replicas``, and thereby gets another unit."""
     part = draft.new.parts[unit]
     stored = call.fleet.unit(previous)
-    old = differences.Version(draft.name, unmarked((stored or part).content), True)
-    new = differences.Version(draft.name, unmarked(part.content), True)
+    old, new = await private.versions((previous, (stored or part).content), (unit, part.content), is_compose=True)
     details = [f"deploy.replicas {'removed' if part.replicas is None else 'added'}"]
     details += differences.written_changes(old, new)
     return ServiceChange(differences.service_of(draft.name, unit), details, old.routes != new.routes)

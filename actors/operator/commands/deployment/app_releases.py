@@ -155,7 +155,8 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
     draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance, kept=args.kept)
     await refuse_collisions(call, draft)
     answer = await plan_with_backup(call, draft, files, backup_for(call, args), args.no_snapshot)
-    answer = await with_summary(call, draft, answer, args.reading, args.search)
+    offered = args.evidence.private_values
+    answer = await with_summary(call, draft, answer, args.reading, args.search, private_values=offered)
     verdict = await survival.of_release(call, args.name, new, draft.data.replication.records, draft.platforms)
     return replace(answer, survival=verdict, harms=harms_of(call, args, draft))
 
