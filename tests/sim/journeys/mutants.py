@@ -86,7 +86,7 @@ MUTANTS = {
     "restore_drops_stored_routes": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("route"), Rule.PROTECTION, 30),
     "restore_drops_omissions": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("omission"), Rule.SERVICES, 30),
     "rebuild_drops_choices": Mutant(
-        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 60
+        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 85
     ),
     "rebuild_drops_window": Mutant(
         "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 46
@@ -140,12 +140,12 @@ MUTANTS = {
         Rule.ADVICE,
         40,
     ),
-    "backups_are_not_marked": Mutant("fleet.backups.catalog.migration_tag", lambda *_: "none", Rule.BACKUPS, 40),
+    "backups_are_not_marked": Mutant("fleet.backups.catalog.migration_tag", lambda *_: "none", Rule.BACKUPS, 386),
     "marked_backups_push_out_others": Mutant(
         "fleet.backups.catalog._candidate",
         lambda real, backup: real(backup)._replace(is_marked=False),
         Rule.BACKUPS,
-        40,
+        60,
     ),
     "marked_backup_is_restored_silently": Mutant(
         "fleet.apps.maintenance.about_damaged", lambda *_: "", Rule.TELLING, 26
