@@ -46,11 +46,11 @@ from .unit import messages
 from .unit.context import UnitContext
 from .unit.drivers import driver_of
 from .unit.executor import Callbacks, Executor
-from .unit.hooks.kept_container import DiscardContainer
 from .unit.hooks.runner import RETRY_S as SECRETS_AGAIN_S
 from .unit.main_process import FIND_MAIN_S, GUESSES_MAX
 from .unit.messages import (
     Assign,
+    DiscardContainer,
     EngineDown,
     Enter,
     Exchange,

@@ -225,5 +225,10 @@ class SetGrace:
 
 
 @dataclass(frozen=True, slots=True)
+class DiscardContainer:
+    """Tell: remove the container that the stopped unit keeps."""
+
+
+@dataclass(frozen=True, slots=True)
 class Reload:
     """Tell: run ExecReload."""

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from fleet.container import kept
 from fleet.container.arguments import ContainerRun
 from fleet.unitfile.spec import UnitSpec
 
 from .hook import Hook
-
-
-@dataclass(frozen=True, slots=True)
-class DiscardContainer:
-    """Tell a supervisor: remove the container that its stopped unit keeps."""
 
 
 class KeptContainerHook(Hook):

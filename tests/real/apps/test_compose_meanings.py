@@ -247,8 +247,9 @@ def test_a_stack_has_swarms_templates_names_and_restarts(site: Site) -> None:
     assert addresses("swarm-stack_app") == addresses("app") != []
     assert addresses("swarm-stack-app-2") == own[1:]
     (killed,) = project.containers()["app@2"]
+    last_start = site.start_of("swarm-stack-app@2")
     site[int(machines["app@2"][1:])].ok("docker", "kill", killed)
-    wait_until("a new container", lambda: project.containers().get("app@2", [killed]) != [killed])
+    wait_until("a new run", lambda: site.start_of("swarm-stack-app@2") != last_start)
 
 
 def test_a_plan_takes_as_many_services_as_a_conversion(site: Site) -> None:

@@ -18,8 +18,7 @@ from kernel.errors import Failed, Missing
 from ....pace import Pace
 from ....replica.messages import TIMED_OUT, ReplicaError
 from ....stored_units import StoredUnits, new_record
-from ....unit.hooks.kept_container import DiscardContainer
-from ....unit.messages import Reload
+from ....unit.messages import DiscardContainer, Reload
 from ..._changes.admission import admit
 from ..._changes.edits import (
     EDIT_BATCH,
