@@ -19,7 +19,6 @@ from .lab import Lab, MissingError
 from .table import Row
 
 _UNIT = f"[Container]\nImage={MUSL}\nExec=sleep infinity\nRunInit=yes\n[X-Argosy]\nKeys=/bench write\n"
-_KEY = "/v2/keys/bench/key"
 _ROUNDS = 15
 _REQUESTS = 200
 _GOAL = 1.2
@@ -28,13 +27,14 @@ _GOAL = 1.2
 class _Client:
     """Two connections from one network namespace. The second one watches a key of its own."""
 
-    def __init__(self, stack: ExitStack, process: Path, address: tuple[str, int]) -> None:
+    def __init__(self, stack: ExitStack, process: Path, address: tuple[str, int], folder: str) -> None:
         self._requests, watching = (stack.enter_context(closing(HTTPConnection(*address))) for _ in range(2))
         with in_network(process):
             for connection in (self._requests, watching):
                 connection.connect()
                 connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._watched = f"/v2/keys/bench/{address[1]}"
+        self._key = f"/v2/keys/{folder}/key"
+        self._watched = f"/v2/keys/{folder}/watched"
         watching.request("GET", f"{self._watched}?wait=true&stream=true")
         self._events = watching.getresponse()
         self.write()
@@ -46,10 +46,10 @@ class _Client:
         assert response.status < 300, text
 
     def read(self) -> None:
-        self._ask("GET", _KEY)
+        self._ask("GET", self._key)
 
     def write(self) -> None:
-        self._ask("PUT", f"{_KEY}?value=1")
+        self._ask("PUT", f"{self._key}?value=1")
 
     def watch(self) -> None:
         """Write the watched key, and wait for the event."""
@@ -82,8 +82,8 @@ def requests(lab: Lab) -> list[Row]:
     with running_site(folder, agents=0) as site, ExitStack() as stack:
         site.submit({"client.container": _UNIT})
         site.ok("unit", "start", "client")
-        inside = _Client(stack, site.process_of("client"), ADDRESS)
-        outside = _Client(stack, site[1].process, ("127.0.0.1", site.port(1)))
+        inside = _Client(stack, site.process_of("client"), ADDRESS, "bench")
+        outside = _Client(stack, site[1].process, ("127.0.0.1", site.port(1)), "unnamed")
         return [
             _row("a read from a container", inside.read, outside.read),
             _row("a write from a container", inside.write, outside.write),
