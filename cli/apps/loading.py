@@ -9,11 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
+from actors.operator.arguments import UnitFile
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
+from fleet.apps._owners import Handover
 from fleet.apps.choices import Changes, Kind
 from fleet.apps.deployed import FIRST_TRANSLATION
 from fleet.apps.harms import unset_use
@@ -230,27 +233,9 @@ def prepare_release(
     commit = None if dry_run else commit_of(Path(project.directory))  # The tree may change during a build.
     shipment = Shipment(project.name)
     review = Review(session, project, shipment)
-    sources: dict[str, str] = {}
-    with ExitStack() as built_images:
-        files = fix_images(
-            session,
-            shipment.read(units.files),
-            project.name,
-            dry_run and not pushes,
-            refresh=pull,
-            secrets=project.secrets,
-            sources=sources,
-            build_variables=project.build_variables,
-            build_caches=project.build_caches,
-            held=built_images,
-        )
-        is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
-        data_notes: list[Note] = []
-        if not is_first:
-            files, data_notes = keep_volumes(session, files, project.name, sources)
-        files, handovers, owner_notes = set_owners(session, project, files, sources)
-        uids = image_uids(session, project, files, sources)
-    data_notes += owner_notes
+    files, handovers, uids, data_notes = _with_images(
+        session, project, shipment.read(units.files), dry_run=dry_run and not pushes, pull=pull
+    )
     imports = imports_of(project, files)
     # The notes about edits are left out of this, because they are news even if they read as before.
     lasting = [*project.notes, *data_notes, *(Note("", "", topic=volume) for volume in imports)]
@@ -290,8 +275,8 @@ def prepare_release(
             kept=project.kept,
         )
 
-    # Without secrets, data to copy or somebody to ask, nothing has to wait for a trial plan.
-    if not (dry_run or consent.asks or secret_values or imports or search.project or search.paths):
+    # Without secrets, data to copy or something to decide, nothing has to wait for a trial plan.
+    if not (dry_run or consent.asks or review.changes or secret_values or imports or search.project or search.paths):
         return release(is_plan=False), data_notes
     planned = release(is_plan=True)
     data = DataPlan() if dry_run else session.fetch(app_verbs.PLAN.query_of(planned))
@@ -302,6 +287,42 @@ def prepare_release(
     imported = fill_volumes(session, planned.files, imports, dry_run, data.homes, synced, handovers)
     arguments = planned if dry_run else release(is_plan=False)
     return arguments, data_notes + imported
+
+
+class _WithImages(NamedTuple):
+    """Unit files with pinned images, and what follows from those images."""
+
+    files: list[UnitFile]
+    handovers: dict[str, Handover]
+    uids: dict[str, int]
+    notes: list[Note]
+
+
+def _with_images(
+    session: ClientSession, project: Project, files: list[UnitFile], dry_run: bool, pull: bool
+) -> _WithImages:
+    """Build and pin the images, and examine their volumes and users while the built ones are still held."""
+    sources: dict[str, str] = {}
+    with ExitStack() as built_images:
+        files = fix_images(
+            session,
+            files,
+            project.name,
+            dry_run,
+            refresh=pull,
+            secrets=project.secrets,
+            sources=sources,
+            build_variables=project.build_variables,
+            build_caches=project.build_caches,
+            held=built_images,
+        )
+        is_first = project.reading is not None and project.reading.version == FIRST_TRANSLATION
+        data_notes: list[Note] = []
+        if not is_first:
+            files, data_notes = keep_volumes(session, files, project.name, sources)
+        files, handovers, owner_notes = set_owners(session, project, files, sources)
+        uids = image_uids(session, project, files, sources)
+    return _WithImages(files, handovers, uids, data_notes + owner_notes)
 
 
 def notes(project: Project) -> list[str]:

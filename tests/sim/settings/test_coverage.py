@@ -131,7 +131,7 @@ OPTIONS = {
         """
         path files env_files adopt_routes profiles clone adopt_from adopt_project no_adopt pull no_snapshot rehearse
         maintenance tests allow_incompatible_data allow_shared_data cluster adopt_again verbose preview
-        ignore_obstacles accepted ended_profiles no_backup
+        kept_mounts released_mounts ignore_obstacles accepted ended_profiles no_backup
         """,
     ),
 }
