@@ -69,14 +69,16 @@ class LocalClients:
 
     def _locate(self, client: End, server: End) -> tuple[OpenSocket | None, list[int]]:
         """Return the client's socket, and the processes that may have it."""
+        is_on_bridge = str(server.address) == self._bridge_address
+        if is_on_bridge:  # Docker masquerades the machine's own connections to its bridge.
+            client = tcp_sockets.before_masquerading(client, server)
         found = tcp_sockets.ask_kernel(client, server)
         if found is None and client.address.is_loopback:  # The kernel may lack the module tcp_diag.
             found = tcp_sockets.search_tables(os.getpid(), client, server)
         if found is not None:
             return found, socket_holders.neighbours(found)
-        if str(server.address) == self._bridge_address:
-            if processes := socket_holders.in_namespace_with(str(client.address)):
-                return tcp_sockets.search_tables(processes[0], client, server), processes
+        if is_on_bridge and (processes := socket_holders.in_namespace_with(str(client.address))):
+            return tcp_sockets.search_tables(processes[0], client, server), processes
         return None, []
 
     def _holders(self, found: OpenSocket, processes: list[int]) -> list[int]:

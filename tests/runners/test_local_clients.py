@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 import socket
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -42,6 +45,26 @@ def test_a_socket_counts_only_while_it_is_open(clients, connection, monkeypatch,
 
 def test_a_listener_of_the_same_port_is_not_the_client(clients, connection) -> None:
     assert clients.identify(connection.getpeername(), ("127.0.0.1", 1)) == LocalClient()
+
+
+MASQUERADED = """
+import socket, subprocess
+from pathlib import Path
+from runners.local_clients import LocalClients
+
+subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+subprocess.run(["nft", "table ip t { chain c { type nat hook postrouting priority 100; snat to 127.0.0.9; }; }"], check=True)
+server = socket.create_server(("127.0.0.2", 0))
+client = socket.create_connection(server.getsockname())
+_, seen = server.accept()
+print(seen[0], LocalClients(Path(), str, lambda pid: "", "127.0.0.2").identify(seen, server.getsockname()).is_privileged)
+"""
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"), reason="It needs root, and nftables.")
+def test_a_client_is_found_although_the_firewall_has_changed_its_address() -> None:
+    command = ["unshare", "--net", sys.executable, "-c", MASQUERADED]
+    assert subprocess.check_output(command, text=True, cwd=Path(__file__).parents[2]) == "127.0.0.9 True\n"
 
 
 def test_the_search_is_limited(clients, connection, monkeypatch) -> None:
