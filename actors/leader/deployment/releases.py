@@ -22,7 +22,7 @@ from fleet.apps._release_states import broken_by
 from fleet.apps.differences import other_form
 from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.apps.parts import Seen
-from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Phase, release_key
+from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, PathConversion, Phase, release_key
 from fleet.apps.remembered import REMEMBERED
 from fleet.backups import tasks
 from fleet.deploy.health import Run
@@ -87,6 +87,12 @@ _load_contents = lru_cache(64)(Contents.load)
 def _additions(parts: set[str]) -> list[str]:
     """Return the names of the units that ``app scale`` and ``app run`` may add to these parts."""
     return [*replicas.extra_templates(parts), *(unit for part in parts for unit in one_off.unit_names(part))]
+
+
+def _unpinning(conversion: PathConversion) -> list[commands.Operation]:
+    """Return the writes that free the units from the machine of a host path, once their data has left that."""
+    pins = filter(None, (conversion.pin, *conversion.inner_pins))
+    return [commands.delete(key_of(VOLUMES, conversion.machine, pin)) for pin in pins]
 
 
 class Releases(IndexedActor):
@@ -405,11 +411,8 @@ class Releases(IndexedActor):
             writes.append(commands.put(release_key(name, updated.current), new.dump()))
         if record.deployment.ends_remembering and updated is not None and updated.current == newest.number:
             writes.append(commands.delete(key_of(REMEMBERED, name)))
-        conversion = newest.conversion
-        if record.deployment.phase is Phase.PRUNING and conversion:
-            # The data has left its host path, so nothing needs to keep the units on that machine any more.
-            pins = filter(None, (conversion.pin, *conversion.inner_pins))
-            writes += [commands.delete(key_of(VOLUMES, conversion.machine, pin)) for pin in pins]
+        if record.deployment.phase is Phase.PRUNING and newest.conversion:
+            writes += _unpinning(newest.conversion)
         dropped_releases = record.kept - (updated.kept if updated is not None else set())
         writes += [commands.delete(release_key(name, number)) for number in sorted(dropped_releases)]
         if updated is not None and updated.releases[-1].failure != newest.failure:
