@@ -316,7 +316,7 @@ class Policy:
 
     def _allows_named(self, sender: Credentials, what: str, named: list[Span]) -> bool:
         """Return whether an anonymous sender may use ranges that units name. The cheapest proof is tried first."""
-        grants = [_LOCKSMITH_KEYS]
+        grants: list[auth.Grant] = [_LOCKSMITH_KEYS]
         if sender.authorization:
             grants += self._unit_tokens.grants(sender.authorization) or ()
             if _covers_all(grants, what, named):
