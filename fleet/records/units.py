@@ -322,7 +322,7 @@ class Sequel(StrEnum):
     TRIAL = "trial"
     #: It has failed on that, and goes back as soon as its home accepts it.
     RETURN = "return"
-    #: A drain or a more important unit has stopped it, and it waits for its home, which has data that cannot follow.
+    #: A drain or an eviction has stopped it, and it waits for its home, which has data that cannot follow.
     DATA = "data"
 
 

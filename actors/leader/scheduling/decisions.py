@@ -167,7 +167,7 @@ class Pass:
         ties = view.placements.ties
         former = ties.home_after(Sequel.RETURN, [user.name.full for user in (spec, *view.placements.in_pod(spec))])
         sequel = Sequel.NONE
-        may_return = machine in view.draining or (reason == "preempted" and place.has_loose_data)
+        may_return = machine in view.draining or (reason in ("preempted", "replaced") and place.has_loose_data)
         if ties.data_home(unit) == machine and may_return:
             sequel = Sequel.DATA
         elif former and former != machine:

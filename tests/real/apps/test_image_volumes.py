@@ -102,9 +102,9 @@ def test_redis_keeps_its_data_until_its_machine_is_lost_and_can_get_it_back(site
 
 def test_a_power_cut_neither_drops_written_data_nor_repeats_a_seed(site: Site) -> None:
     project = Project(site, "written")
-    site.ok("--timeout=150", "machine", "drain", "h3")
+    site.ok("machine", "metadata", "h2", "written=yes")
     project.deploy()
-    site.ok("machine", "undrain", "h3")
+    site.ok("machine", "metadata", "h3", "written=yes")
     project.read("idle", "touch /outside-any-volume")
     project.read("uploads", "mkdir /data/new && echo picture > /data/new/one")
     project.read("list", "echo somebody >> /members.txt")

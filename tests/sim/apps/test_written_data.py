@@ -189,6 +189,21 @@ def test_a_written_file_can_be_given_up(files: Files, remedy: str) -> None:
     assert files.where() not in ("", lost)
 
 
+@only("file")
+def test_a_service_that_makes_room_for_another_waits_for_its_written_file(files: Files) -> None:
+    files.deploy()
+    files.write()
+    files.fleet.do("machine.metadata", machine=files.home, metadata={"fast": "yes"})
+    urgent = "[Service]\nExecStart=/bin/urgent\n[X-Fleet]\nMachineMetadata=fast=yes\nReplaces=shop-files.service\n"
+    files.fleet.do("unit.submit", files=[{"name": "tools-urgent.service", "content": urgent}])
+    files.author.shell.ok("unit", "start", "tools-urgent", "--no-block")
+    files.world.run(60)
+    assert files.where() == ""
+    files.author.shell.ok("unit", "destroy", "tools-urgent")
+    files.world.run(10)
+    assert files.where() == files.home
+
+
 def test_a_wrong_declaration_names_its_place_and_the_accepted_values(shop: Author) -> None:
     shop.write(files={"x-argosy": {"on_volume_loss": "forget"}})
     refusal = shop.shell.run("app", "deploy", shop.folder).output

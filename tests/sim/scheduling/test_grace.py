@@ -136,7 +136,8 @@ def test_a_volume_of_an_image_is_not_given_up_sooner_for_a_shorter_grace_period(
     assert has_moved(site, "cache", home, 5)
 
 
-def test_nor_is_one_that_has_no_name(site: HalfDeadSite) -> None:
+def test_nor_is_one_that_has_no_name(site: HalfDeadSite, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runners.sim.volumes.SimVolumes.have_data", lambda *_: False)  # It is empty.
     site.fleet.do("cluster.stall-grace", grace_s=0)
     home = deploy_with_unnamed_volume(site, "/data")
     site.machine(home).pause(1000)

@@ -244,7 +244,7 @@ def test_an_unnamed_volume_keeps_its_service_from_every_planned_move(
 
 def test_the_verdict_and_the_doctor_name_an_unnamed_volume(estate: Estate, shop: Composed) -> None:
     home = deploy_with_unnamed_volume(estate, shop)
-    reason = f"shop-db.service keeps data in an unnamed volume on {home}"
+    reason = f"shop-db.service keeps data in an unnamed volume on {home}, and would wait for that machine"
     survival = shop.status()["survival"]
     assert survival["answer"] == "no" and reason in survival["reasons"]
     assert reason in [problem["summary"] for problem in estate.ask("doctor")["missing"]]
@@ -264,7 +264,8 @@ def test_a_service_that_a_deadline_stops_waits_for_its_data_through_a_reboot(
     estate.wait(lambda: estate.where("shop-db") == home)
     estate.world.run(10)
     estate.machine(home).crash(power=True)
-    estate.wait(lambda: estate.where("shop-db") not in ("", home))
+    estate.world.run(60)
+    assert shop.started == ["db", "db"] and "it waits for a lost machine" in estate.why("shop-db")
 
 
 def test_a_stopped_service_keeps_its_data_until_it_is_unloaded(estate: Estate, shop: Composed, shell: Shell) -> None:

@@ -8,7 +8,7 @@ x-service: &service
     REDIS_ARGS: --appendonly yes  # so that it does not count as a cache
   deploy:
     placement:
-      constraints: [node.labels.pool == data]
+      constraints: [node.labels.written == yes]
     update_config:
       monitor: 1s
 
