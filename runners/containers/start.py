@@ -215,6 +215,8 @@ class ContainerStart:
             return existing  # An earlier request whose answer was lost, or another handle, has started it.
         try:
             await self._prepare_files(existing.id)
+            if self._wanted.preparation.copied:  # A kept container has its copies, and may have edited them.
+                await self._call(partial(self._preparer.copy_secrets, existing.id))
             await self._connector.join(existing.id)
             if self._rendezvous is not None:
                 is_detached = self._wanted.one_off == "detached"
@@ -228,7 +230,7 @@ class ContainerStart:
         return await self._inspect(existing.id)
 
     async def _prepare_files(self, container: str) -> None:
-        """Prepare the volumes, private keys and copied secrets of a container that is about to start."""
+        """Prepare the volumes and private keys of a container that is about to start."""
         unit_folder = self._context.folder(self._unit)
         if self._preparer.sets_owners:
             set_owners = partial(self._preparer.set_owners, container, self._raise_if_cancelled)
@@ -238,8 +240,6 @@ class ContainerStart:
         if self._wanted.preparation.synced:
             sync = partial(self._preparer.sync, container, unit_folder, self._raise_if_cancelled)
             await self._context.calls.call_long(self._unit, sync)
-        if self._wanted.preparation.copied:
-            await self._call(partial(self._preparer.copy_secrets, container))
         if self._namer is not None:
             await self._context.calls.call_long(self._unit, self._namer.mark)
 

@@ -159,6 +159,16 @@ def test_a_container_that_no_longer_fits_is_replaced(
     assert reason in unit.log()[1]
 
 
+def test_the_edits_of_a_copied_secret_stay(host: Host) -> None:
+    unit = host.unit()
+    lines = ("Secret=password,target=/rules", "CopySecret=/rules")
+    container = start(unit, *lines)
+    host.containers.engine.run_inside(container, ["sh", "-c", "echo -n ' edited' >> /rules"], {}, 60)
+    end(unit)
+    assert start(unit, *lines) == container
+    assert host.containers.engine.run_inside(container, ["cat", "/rules"], {}, 60) == (b"secret edited", 0)
+
+
 def test_a_container_with_the_current_token_stays(host: Host) -> None:
     unit = host.unit()
     first = start(unit, keeping=Keeping(needs_token=True), token="same")
