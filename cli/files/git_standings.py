@@ -137,5 +137,6 @@ def _cause(error: OSError | subprocess.SubprocessError) -> str:
     if isinstance(error, FileNotFoundError):
         return "the program git is not installed"
     if isinstance(error, subprocess.CalledProcessError):
-        return "git says: " + error.stderr.decode(errors="replace").partition("\n")[0][:200]
+        first_line = error.stderr.decode(errors="replace").partition("\n")[0]
+        return f"git says: {first_line[:200]}"
     return "git does not answer" if isinstance(error, subprocess.TimeoutExpired) else f"git cannot run: {error}"
