@@ -34,6 +34,7 @@ from fleet.records import UNITS, VOLUMES, Desired, key_of, name_in
 from fleet.unitfile import names
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
+from ....leader.scheduling.inventory import volume_operations
 from ....pace import Pace
 from ....replica.messages import ReplicaError
 from ..._changes.admission import admit, admit_and_commit
@@ -86,6 +87,8 @@ WAIT_S_MAX = 10.0
 LOG_LINES = 10
 #: The most units of backups that fit into the transaction of a removal; a backup destroys its own parts when it stops.
 _BACKUP_UNITS_MAX = 100
+#: The seconds for which a removal waits until the data that restores have kept is deleted with its volumes.
+_TIDY_S = 10.0
 
 
 # -- showing -----------------------------------------------------------------------------------------
@@ -513,6 +516,8 @@ async def _delete_volumes(call: Call, args: RemoveArguments, own: list[str]) -> 
         except ArgosyError as error:
             problems[volume] = str(error)
     if not problems:
+        with suppress(ReplicaError):  # The cluster goes on with that.
+            await fleet.until(lambda: not _has_leftovers(fleet, own) or None, min(args.within, _TIDY_S), str)
         return ended
     deleted = [volume for volume in own if volume not in problems]
     lines = [
@@ -522,6 +527,12 @@ async def _delete_volumes(call: Call, args: RemoveArguments, own: list[str]) -> 
         f"{'its secrets are kept too; ' if args.secrets else ''}repeat the command once that is resolved",
     ]
     raise Failed("\n".join(lines))
+
+
+def _has_leftovers(fleet: FleetMirror, deleted: list[str]) -> bool:
+    """Return whether a machine is yet to delete what a restore has kept of these volumes, which blocks new ones."""
+    operations = (one for one in volume_operations(fleet.items) if one.volume in deleted)
+    return any(fleet.is_alive(one.target) and (one.kept_until or one.target in one.leftovers) for one in operations)
 
 
 async def _users_of(call: Call, volume: str, is_in_storage: bool) -> list[str]:
