@@ -120,7 +120,7 @@ def test_a_power_cut_neither_drops_written_data_nor_repeats_a_seed(site: Site) -
 
     wait_until("the verdict", is_recorded)
     site.cut_power(2)
-    wait_until("the failover", lambda: running_on(site, 3, "written-idle"))
+    wait_until("the failover", lambda: all(running_on(site, 3, f"written-{name}") for name in ("idle", "themed@1")))
     assert not any(running_on(site, 3, f"written-{name}") for name in ("uploads", "list", "seed"))
     assert "it has done its work on h2" in site.ok("unit", "why", "written-seed")
     site.power_on(2)

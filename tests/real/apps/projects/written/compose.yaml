@@ -25,3 +25,12 @@ services:
     <<: *service
     restart: "no"
     command: [sh, -c, "until [ -e /tmp/go ]; do sleep 0.1; done"]
+  themed:
+    <<: *service
+    volumes: [/usr/bin]  # The engine fills it with the image's files.
+    deploy:
+      replicas: 2
+      placement:
+        constraints: [node.labels.written == yes]
+      update_config:
+        monitor: 1s
