@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import glob
 import re
 from collections.abc import Collection, Iterable, Iterator
+from fnmatch import fnmatchcase
 
 from ..apps.harms.unset_use import ENVIRONMENT, KEYS, USER, UnsetUse
 from ._widened_keys import widened_entries
@@ -14,6 +16,9 @@ from .written import WrittenService
 _COMPOSE_WARNING = re.compile(r'The "(\w+)" variable is not set')
 #: An escaped dollar sign, or a variable.  The groups have the name of one without a default.
 _VARIABLE = re.compile(r"\$\$|\$\{(\w+)\}|\$(\w+)")
+#: A variable with a default that is neither empty nor another variable.  The groups have its name and its default.
+_WITH_DEFAULT = re.compile(r"(?<!\$)\$\{(\w+):?-([^${}]+)\}")
+_ANY_VARIABLE = re.compile(r"\$\{[^}]*\}+|\$\w*")
 #: The keys besides ``environment`` whose passwords become secrets.
 _WITH_PASSWORDS = ("command", "entrypoint", "healthcheck", "labels", "post_start", "pre_stop")
 
@@ -43,8 +48,23 @@ def _in_environment(unit: Unit, written: WrittenService, unset: Collection[str])
             yield UnsetUse(unit.stem, ENVIRONMENT, (entry,), entry)
         elif names := _variables_in([text], among=unset):
             yield UnsetUse(unit.stem, ENVIRONMENT, names, entry, any(_is_password_in(text, name) for name in names))
+        elif names := tuple(_default_passwords(entry, text, value)):
+            yield UnsetUse(unit.stem, ENVIRONMENT, names, entry, is_password=True, has_default=True)
     if written.missing_env_files:
         yield UnsetUse(unit.stem, ENVIRONMENT, tuple(written.missing_env_files))
+
+
+def _default_passwords(entry: str, text: str, value: str) -> Iterator[str]:
+    """Yield the variables whose default has become a password. Compose does not tell, so the value must show it."""
+    for found in _WITH_DEFAULT.finditer(text):
+        name, default = found.groups()
+        before = text[: found.start()]
+        after = text[found.end() :]
+        is_whole = not before and not after
+        if _is_password_in(f"{before}${{{name}}}{after}", name) or (is_whole and is_password(entry, value)):
+            pattern = _ANY_VARIABLE.sub("*", glob.escape(before + default + after))
+            if fnmatchcase(value, pattern):
+                yield name
 
 
 def _is_password_in(text: str, variable: str) -> bool:

@@ -24,6 +24,8 @@ class UnsetUse(Struct, frozen=True, omit_defaults=True):
     entry: str = ""
     #: Whether a variable seems to be a password itself, and not only to stand beside one.
     is_password: bool = False
+    #: Whether the variables have left their defaults instead of a gap.
+    has_default: bool = False
 
 
 def to_record(uses: Iterable[UnsetUse]) -> str:

@@ -50,7 +50,8 @@ def _effects(use: UnsetUse, before: UnitSpec, after: UnitSpec, is_new: bool) -> 
     elif use.key == ENVIRONMENT:
         for entry in [use.entry] if use.entry else _absent_variables(before, after):
             if _loses_password(use, entry, before, after, is_new):
-                yield f"empty the password in {entry} of {use.service}"
+                password = f"the password in {entry} of {use.service}"
+                yield f"reset {password} to its default" if use.has_default else f"empty {password}"
     elif use.key != USER and is_new and len(_container(after).inline_secrets) < len(_container(before).inline_secrets):
         yield f"empty a password in the {use.key} of {use.service}"
 

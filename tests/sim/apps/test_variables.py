@@ -195,6 +195,30 @@ def test_an_unset_variable_does_not_empty_a_live_password(shop: Site, service: d
     assert "nothing to change" in shop.deploy()
 
 
+@pytest.mark.parametrize(
+    "environment",
+    [{"ADMIN_PASSWORD": "${PW:-DEFAULT}"}, {"DATABASE_URL": "postgres://${NAME:-shop}:${PW-DEFAULT}@db/shop"}],
+    ids=["variable", "url"],
+)
+def test_an_unset_variable_does_not_reset_a_live_password_to_its_default(
+    shop: Site, environment: dict[str, str]
+) -> None:
+    def write(default: str) -> None:
+        shop.write(web={"environment": {name: text.replace("DEFAULT", default) for name, text in environment.items()}})
+
+    write("first-default")
+    shop.deploy()
+    write("changeme")
+    shop.deploy()
+    for password in ("example-7781", "another-7782"):
+        shop.set_variables(PW=password)
+        shop.deploy()
+    shop.set_variables()
+    assert "the variable PW has no value, which would reset the password in" in shop.refused()
+    shop.deploy("--accept", "unset-variable:PW")
+    assert "nothing to change" in shop.deploy()
+
+
 def test_a_missing_optional_file_does_not_remove_a_live_password(shop: Site) -> None:
     shop.write(web={"env_file": [{"path": "web.env", "required": False}]})
     shop.set_variables("web.env", API_TOKEN="example-7781")
