@@ -273,6 +273,7 @@ def prepare_release(
             ),
             accepted=tuple(consent.accepted),
             kept=project.kept,
+            ended=project.ended,
         )
 
     # Without secrets, data to copy or something to decide, nothing has to wait for a trial plan.

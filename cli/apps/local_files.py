@@ -46,7 +46,9 @@ class Review:
         self._shipment = shipment
         self._git = Repositories(Path(project.directory))
         deployed = read_deployed(session, project.name) if project.local_mounts else None
-        self._live_texts = list(deployed.texts.values()) if deployed is not None else []
+        texts = deployed.texts if deployed is not None else {}
+        # A service whose profile is off may have older versions than the others, so it comes last.
+        self._live_texts = [texts[unit] for unit in sorted(texts, key=lambda unit: unit in project.kept)]
         for mount in project.local_mounts:
             path = Path(project.directory) / mount.source
             try:
@@ -71,7 +73,8 @@ class Review:
         elif mount.policy is not Policy.SHIP and local_changes.needs_decision(standing, Action.REPLACE):
             if mount.policy is Policy.KEEP_LIVE:
                 self._shipment.keep(path, live)
-            self._report(mount, {path.name.encode(): Action.REPLACE}, [standing])
+            version = self._shipment.digest_of(path, is_synced=False)
+            self._report(mount, {path.name.encode(): Action.REPLACE}, [standing], version.encode())
 
     def _review_folder(self, mount: LocalMount, path: Path) -> None:
         version = self._live_version(mount)
@@ -97,7 +100,9 @@ class Review:
             absent = Paths.of(selection.absent)
             self.notes.append(Note(mount.shown, f"this checkout lacks {absent}, so the live version stays"))
         if selection.doubtful:
-            self._report(mount, selection.doubtful, {standings[inner] for inner in selection.doubtful})
+            doubtful = selection.doubtful
+            content = b"".join(leaves[inner].digest for inner in doubtful if inner in leaves)
+            self._report(mount, doubtful, {standings[inner] for inner in doubtful}, content)
 
     def _ship_nothing(self, mount: LocalMount, path: Path) -> None:
         """Leave a volume alone whose files are unknown, since any tree would delete those that it lacks."""
@@ -105,9 +110,19 @@ class Review:
         text = "nothing of it is shipped, because its volume cannot be examined; deploy again once the service runs"
         self.notes.append(Note(mount.shown, text, is_warning=True))
 
-    def _report(self, mount: LocalMount, changes: Mapping[bytes, Action], standings: Collection[Standing]) -> None:
-        """Have the changes decided on. If they are held back, say so each time, since they may be build output."""
+    def _report(
+        self, mount: LocalMount, changes: Mapping[bytes, Action], standings: Collection[Standing], content: bytes
+    ) -> None:
+        """Have the changes decided on. If they are held back, say so each time, since they may be build output.
+
+        ``content`` has the digests of the changed files.
+        """
         if mount.policy is Policy.KEEP_LIVE:
+            if Standing.UNKNOWN in standings:
+                raise ValueError(
+                    f"{OPTION} would also hold back committed edits, because it is unknown whether Git tracks "
+                    f"{Paths.of(changes)} ({self._git.failure}); make 'git status' work here, and deploy again"
+                )
             undo = f"--no-{OPTION.removeprefix('--')} {quote(mount.shown)}"
             text = f"your changes to {Paths.of(changes)} are not shipped, as was chosen; '{undo}' undoes that"
             self.notes.append(Note(mount.shown, text, is_warning=True))
@@ -117,9 +132,8 @@ class Review:
         doubts = _DOUBTS | {Standing.UNKNOWN: f"it is unknown whether Git tracks them ({self._git.failure})"}
         doubt = doubts[min(standings, key=lambda standing: standing.value)]
         listing = b"\0".join(b"%s %s" % (action.value.encode(), path) for path, action in changes.items())
-        self.changes.append(
-            LocalChanges(mount.shown, effect, doubt, sync.digest_of(listing)[:_FINGERPRINT_BYTES].hex())
-        )
+        fingerprint = sync.digest_of(listing + content)[:_FINGERPRINT_BYTES].hex()
+        self.changes.append(LocalChanges(mount.shown, effect, doubt, fingerprint))
 
     def _live_version(self, mount: LocalMount) -> str:
         """Return the version of a mount's source in the live release, or an empty string."""

@@ -24,6 +24,24 @@ def missing_requirement(application: str, kept: Contents, new: Contents) -> str:
     return ""
 
 
+def outdated_folder(application: str, kept: Contents, new: Contents) -> str:
+    """Return why a kept part would undo the edits of the new release, or an empty string.
+
+    Each start of a container brings its own version of a mounted folder into the volume.
+    """
+    brought = {pair for name, part in new.parts.items() if name not in kept.parts for pair in part.synced}
+    for name, part in kept.parts.items():
+        own = dict(part.synced)
+        for volume, version in sorted(brought):
+            if own.get(volume, version) != version:
+                return (
+                    f"{service_of(application, name)} stays as it is, because its profile is off, but its next start "
+                    f"would undo your edits in the volume {volume}. Update it with --profile, or remove it with "
+                    "--no-profile"
+                )
+    return ""
+
+
 def without(kept: Collection[str], live: Contents, changes: Mapping[str, Change]) -> dict[str, Change]:
     """Return the changes of the parts that are not kept."""
     untouched = live.parts.keys() & kept

@@ -34,7 +34,7 @@ class LocalChanges(Struct, frozen=True):
     effect: str
     #: Why they may be data, such as ``Git ignores them``.
     doubt: str
-    #: A digest of the list of changes, so that accepting them accepts no others.
+    #: A digest of the changes and their content, so that accepting them accepts no others.
     fingerprint: str
 
 

@@ -120,6 +120,8 @@ class Project(Struct, frozen=True):
     unset: tuple[UnsetUse, ...] = ()
     #: The live unit files that stay as they are, because the profiles of their services are not enabled.
     kept: tuple[str, ...] = ()
+    #: The live unit files that ``--no-profile`` removes.
+    ended: tuple[str, ...] = ()
 
 
 def check_name(name: str) -> str:

@@ -31,6 +31,7 @@ class LocalMounts:
 
     def __init__(self, context: Context) -> None:
         self._context = context
+        self._stored = context.source.deployed.choices if context.source.deployed is not None else []
         self._found: dict[Choice, tuple[LocalMount, Unit]] = {}
         #: Whether a path is refused as missing that the live release might have as a file.
         self.lacks_file = False
@@ -39,7 +40,7 @@ class LocalMounts:
         """Note that a unit gets the local version of a writable file or folder."""
         context = self._context
         choice = keep_live(shown)
-        policy = Policy.KEEP_LIVE if choice in context.source.choices else Policy.ASK
+        policy = Policy.KEEP_LIVE if self._is_chosen(choice) else Policy.ASK
         volume = scoped(context.application, volume) if volume else ""
         mount = LocalMount(shown, self._source(path), volume, Policy.SHIP if is_declared else policy)
         self._found.setdefault(choice, (mount, unit))
@@ -47,7 +48,6 @@ class LocalMounts:
     def finish(self) -> list[LocalMount]:
         """Record each choice in one unit, drop those that no longer apply, and return the mounts."""
         context = self._context
-        stored = context.source.deployed.choices if context.source.deployed is not None else []
         for choice in (choice for choice in context.source.choices if choice.kind == Kind.LIVE_FILES):
             mount, unit = self._found.get(choice, (None, None))
             if mount is not None and unit is not None and mount.policy is Policy.KEEP_LIVE:
@@ -57,7 +57,7 @@ class LocalMounts:
             obstacle = f"it is no writable mount that gets your edits; the project has {known}"
             if mount is not None:
                 obstacle = f"the mount has '{DECLARATION}'"
-            if choice in stored:
+            if choice in self._stored:
                 context.dropped_choices.append(choice.key)
                 context.report.note((OPTION,), f"is forgotten for {choice.subject}: {obstacle}")
             else:
@@ -90,6 +90,11 @@ class LocalMounts:
             if self.lacks_file:
                 raise MissingFileError(str(error), self._context.application) from None
             raise
+
+    def _is_chosen(self, choice: Choice) -> bool:
+        """A choice also holds if only a service whose profile is off records it, and the translation thus lacks it."""
+        source = self._context.source
+        return choice in source.choices or (choice in self._stored and choice.key not in source.removed_choices)
 
     def _source(self, path: str) -> str:
         return posixpath.normpath(self._context.relative(path))

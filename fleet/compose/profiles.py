@@ -17,8 +17,11 @@ from .context import Context
 _PLACE = ("profiles",)
 
 
-def keep_services(context: Context) -> list[str]:
-    """Return the live unit files that stay as they are, and leave their stored choices out of the translation."""
+def keep_services(context: Context) -> tuple[list[str], list[str]]:
+    """Return the live unit files that stay as they are, and those that ``--no-profile`` removes.
+
+    The stored choices of the former are left out of the translation.
+    """
     source = context.source
     if source.inactive_profiles:
         inactive = ", ".join(source.inactive_profiles)
@@ -30,14 +33,17 @@ def keep_services(context: Context) -> list[str]:
     enabled = {slug(name) for name in context.model.services}
     others = {unit for unit in live if service_of(context.application, unit) not in enabled}
     kept = []
+    ended = []
     for service, profiles in sorted(_inactive_services(context, others).items()):
         units = _units_of(context.application, service, others) if service not in enabled else []
         if units and set(profiles).isdisjoint(source.ended_profiles):
             kept += units
             options = f"'--profile {profiles[0]}' updates it, and '--no-profile {profiles[0]}' removes it"
             context.report.note(("services", service), f"it stays as it is; {options}")
+        else:
+            ended += units
     _leave_out_choices(context, live, kept)
-    return kept
+    return kept, ended
 
 
 def _inactive_services(context: Context, live: Collection[str]) -> dict[str, list[str]]:

@@ -55,7 +55,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     model = source.read(given, report)
     application = check_name(name) if name else name_from(model.name)
     context = Context(given, model, report, application, origin or given.directory)
-    kept = profiles.keep_services(context)
+    kept, ended = profiles.keep_services(context)
     omissions.scale_to_zero(context)
     _add_units(context)
     omissions.record(context)
@@ -128,6 +128,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         shared_networks=tuple(networks.shared.values()),
         unset=unset_variables.uses_in(context),
         kept=tuple(kept),
+        ended=tuple(ended),
     )
 
 

@@ -59,6 +59,8 @@ class _DeployKeywords(FilesArguments, frozen=True, kw_only=True):
     evidence: Evidence = Evidence()
     #: The unit files that the release takes over from the live one, and neither changes nor starts.
     kept: Annotated[tuple[str, ...], Since(KEEPS_SERVICES)] = ()
+    #: The live unit files that the user removes with their profile, which is no sign of another project.
+    ended: tuple[str, ...] = ()
 
 
 class DeployArguments(_DeployKeywords, frozen=True):

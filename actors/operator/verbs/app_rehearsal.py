@@ -104,6 +104,7 @@ def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
         reading=candidate.reading,
         provenance=candidate.provenance,
         kept=candidate.kept,
+        ended=candidate.ended,
     )
 
 

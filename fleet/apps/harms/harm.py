@@ -26,6 +26,8 @@ class Harm(Struct, frozen=True):
     question: str = "Deploy anyway?"
     #: Whether a deployment is refused until it is accepted. Otherwise, a script goes on.
     stops: bool = True
+    #: Whether only its own key accepts it, so that no option in a pipeline accepts later ones.
+    needs_key: bool = False
     #: What the answers store with the application. Without a choice, yes holds for one deployment, and no ends it.
     on_yes: Choice | None = None
     on_no: Choice | None = None
@@ -37,7 +39,7 @@ class Harm(Struct, frozen=True):
 
     def is_covered_by(self, accepted: Collection[str]) -> bool:
         """Whether it is accepted, by its key or with all harms of its kind."""
-        return self.key in accepted or self.kind in accepted
+        return self.key in accepted or (self.kind in accepted and not self.needs_key)
 
     @property
     def line(self) -> str:

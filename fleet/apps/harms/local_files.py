@@ -25,5 +25,6 @@ def find(compared: Comparison) -> Iterator[Harm]:
                 f"always be shipped, as build output is, give the mount ':ro' or '{DECLARATION}'"
             ),
             question="Ship them this time? 'No' keeps the live files, from now on.",
+            needs_key=True,
             on_no=keep_live(mount),
         )

@@ -218,3 +218,4 @@ class Candidate(Record, frozen=True, omit_defaults=True):
     provenance: Provenance | None = None
     ignore_obstacles: bool = False
     kept: tuple[str, ...] = ()
+    ended: tuple[str, ...] = ()

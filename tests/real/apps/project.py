@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 from contextlib import closing
@@ -55,18 +56,30 @@ class Project:
 
     def run(self, status: int, verb: str, *options: str, **variables: str) -> str:
         """The output of ``argosy app VERB``, which must exit with ``status``."""
-        process = self.start(verb, *options, **variables)
+        actual, output, errors = self._finish(self.start(verb, *options, **variables))
+        assert actual == status, output + errors
+        return output
+
+    def _finish(self, process: subprocess.Popen[str]) -> tuple[int, str, str]:
+        """Wait for a command, and return its exit status, its output and its errors."""
         with process:
             try:
                 output, errors = process.communicate(timeout=RELEASE_S + PATIENCE_S)
             finally:
                 process.kill()
-        assert process.returncode == status, output + (errors or "")
-        return output
+        return process.returncode, output, errors or ""
 
     def deploy(self, *options: str, **variables: str) -> str:
         output = self.run(0, "deploy", *options, **variables)
         self.variables |= variables
+        return output
+
+    def deploy_local_files(self, *options: str) -> str:
+        """Deploy, and say yes to the local files that need a decision."""
+        status, output, _ = self._finish(self.start("deploy", *options))
+        if accepted := accepting_local_files(output):
+            return self.deploy(*options, *accepted)
+        assert status == 0, output
         return output
 
     def status(self) -> dict[str, Any]:
@@ -104,6 +117,11 @@ class Project:
 
     def _short(self, unit: str) -> str:
         return unit.removeprefix(f"{self.name}-").removesuffix(".service")
+
+
+def accepting_local_files(refusal: str) -> list[str]:
+    """Return the options with which a refusal offers to ship local files."""
+    return [f"--accept={key}" for key in re.findall(r"'--accept (local-files:\S+)'", refusal)]
 
 
 def _succeeded(done: subprocess.CompletedProcess[str]) -> subprocess.CompletedProcess[str]:

@@ -11,6 +11,7 @@ import pytest
 
 from ...waiting import wait_until
 from ..apps import stock_images
+from ..apps.project import accepting_local_files
 from ..network import images
 from ..network.site import Site
 from .site import missing, storage_site
@@ -134,7 +135,8 @@ def test_a_database_is_converted_migrated_backed_up_and_converted_back(site: Sit
     scans = [name for name in site.inside(WEB, "ls", "/scans").stdout.split() if name.isdigit()]
     assert 3 <= rows(site, "scans") < uploads and len(scans) - rows(site, "scans") in (0, 1)
     (site.folder / "bank/uploads/picture").write_text("edited")  # the backup knows that the service has not written it
-    deploy(site, "delete from t", "--accept", "local-files")
+    refusal = site.argosy("app", "deploy", str(site.folder / "bank")).stderr
+    deploy(site, "delete from t", *accepting_local_files(refusal))
     assert shell(site, "cat /uploads/picture") == "edited"
 
     assert "its data from before a restore" in site.argosy("volume", "localize", DATA).stderr

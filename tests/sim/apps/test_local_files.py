@@ -87,6 +87,12 @@ class Workstation:
         web = {"image": "x:1", "restart": "always", "network_mode": "none", "volumes": [mount]}
         write(self.folder, {"compose.yaml": json.dumps({"services": {"web": web}})})
 
+    def share_mount(self) -> None:
+        """Add the service ``admin``, which has the same mount as ``web``, and the profile ``tools``."""
+        services = json.loads((self.folder / "compose.yaml").read_text())["services"]
+        services["admin"] = services["web"] | {"profiles": ["tools"]}
+        write(self.folder, {"compose.yaml": json.dumps({"services": services})})
+
     def clone(self) -> Path:
         """Go on in a fresh clone, and return the checkout so far."""
         earlier = self.folder
@@ -175,6 +181,8 @@ def test_a_yes_covers_only_the_listed_files_and_only_once(desk: Workstation) -> 
     assert desk.live() == LIVE | {"users.json": "better"}
     write(desk.folder, {"data/users.json": "test"})
     desk.refusal()
+    desk.refusal("--accept", key)
+    desk.refusal("--accept", "local-files")
     desk.run(0, "rollback", "shop")
     assert desk.live() == LIVE
 
@@ -304,13 +312,17 @@ def test_without_the_program_git_every_change_needs_a_decision(
     desk.assert_unchanged()
     write(desk.folder, {"data/pages/test.txt": "test"})
     assert "the program git is not installed" in desk.refusal()
+    assert "would also hold back committed edits" in desk.deploy("--keep-live=./data", status=2)
 
 
 @pytest.mark.parametrize("ignored", ["data/", None])
 def test_a_volume_that_has_outlived_its_application_is_protected(desk: Workstation, ignored: str | None) -> None:
     desk.begin(DATA, ignored)
     write(desk.folder, {"data/later": "1"})
-    desk.deploy("--accept", "local-files")
+    if ignored is None:
+        desk.deploy()
+    else:
+        desk.accept()
     desk.run(0, "remove", "shop")
     desk.deploy()
     desk.run(0, "remove", "shop")
@@ -333,10 +345,11 @@ def test_a_volume_that_has_outlived_its_application_is_protected(desk: Workstati
 def test_an_ignored_single_file_is_protected_and_may_be_absent(desk: Workstation, name: str) -> None:
     desk.begin({name: "real"}, ignored=name, mount=f"./{name}:/app/{name}")
     write(desk.folder, {name: "better"})
-    desk.accept()
+    key = key_in(desk.refusal())
+    desk.deploy("--accept", key)
     assert desk.live_file() == "better"
     write(desk.folder, {name: "test"})
-    assert f"replace {name}" in desk.refusal()
+    assert f"replace {name}" in desk.refusal("--accept", key)
     desk.deploy("--keep-live", name)
     assert "are not shipped" in desk.assert_unchanged()
     desk.clone()
@@ -387,3 +400,36 @@ def test_a_submodule_has_its_own_rules_and_need_not_be_checked_out(desk: Worksta
     assert "add theme/run.log" in desk.refusal()
     desk.clone()
     desk.assert_unchanged()
+
+
+def test_a_service_whose_profile_is_off_cannot_bring_old_files_back(desk: Workstation) -> None:
+    desk.begin({"data/main": "1"}, ignored="")
+    desk.share_mount()
+    desk.deploy("--profile=tools")
+    assert "admin: it stays as it is" in desk.deploy()
+    write(desk.folder, {"data/main": "2"})
+    assert "its next start would undo your edits in the volume shop.data-dir" in desk.deploy(status=2)
+    desk.deploy("--no-profile=tools")
+    assert desk.live() == {"main": "2"}
+
+
+def test_a_no_holds_while_the_profile_of_a_service_with_the_mount_is_off(desk: Workstation) -> None:
+    desk.begin(DATA)
+    desk.share_mount()
+    write(desk.folder, LOCAL_RUN)
+    desk.deploy("--profile=tools", "--keep-live=./data")
+    assert "are not shipped" in desk.deploy()
+    assert desk.live() == LIVE
+
+
+def test_the_live_version_of_a_file_is_not_that_of_a_service_whose_profile_is_off(desk: Workstation) -> None:
+    desk.begin({"state": "real"}, ignored="state", mount="./state:/state")
+    desk.share_mount()
+    desk.deploy("--profile=tools")
+    write(desk.folder, {"state": "better"})
+    desk.accept()
+    desk.assert_unchanged()
+    desk.clone()
+    desk.share_mount()
+    desk.assert_unchanged()
+    assert desk.live_file() == "better"

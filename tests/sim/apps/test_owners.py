@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -65,7 +66,8 @@ def test_an_upgrade_restarts_nothing_and_a_file_gets_its_owner_with_the_next_res
     assert "nothing to change" in plan
     assert "4000 may be unable to write to ./settings.json; it gets its owner with your next edit" in plan
     (desk.folder / "settings.json").write_text("[]")
-    assert "unable" not in desk.run("app deploy . --accept local-files")
+    (option,) = re.findall(r"'(--accept \S+)'", desk.run("app plan .", status=1))
+    assert "unable" not in desk.run(f"app deploy . {option}")
     assert owners() == (-1, 4000)
 
 

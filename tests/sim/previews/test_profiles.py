@@ -82,4 +82,11 @@ def test_the_network_that_it_shares_is_not_taken_away(team: Team) -> None:
     write(team, 1, debug={"profiles": ["tools"], "network_mode": "service:web"})
     team.app("deploy", "blog", "--profile=tools")
     assert "it needs blog-web-pod.service" in team.app("deploy", "blog", status=USAGE)
-    team.app("deploy", "blog", "--no-profile=tools", "--name=blog")
+    team.app("deploy", "blog", "--no-profile=tools")
+
+
+def test_removing_most_services_with_their_profile_is_not_taken_for_another_project(team: Team) -> None:
+    write(team, 1, admin={"profiles": ["staff"]}, mail={"profiles": ["staff"]})
+    team.app("deploy", "blog", "--profile=staff")
+    team.app("deploy", "blog", "--no-profile=staff")
+    team.site.wait(lambda: {one.service for one in team.site.containers.running("blog")} == {"web"})

@@ -77,6 +77,7 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
         backs_up=args.backs_up or args.needs_backup,
         no_backup=args.no_backup,
         kept=args.kept,
+        ended=args.ended,
     )
     new = replace(new, maintenance=args.maintenance, provenance=args.provenance, ignore_obstacles=args.ignore_obstacles)
     return await _begin(

@@ -90,7 +90,7 @@ async def read_files(call: Call, args: DeployArguments, is_plan: bool) -> tuple[
         files.texts.update(_learned_keys.kept_texts(files.texts, live, record))
     files.texts.update(stamped(files.texts, files.services) | kept.by_name())
     new = _contents_of(call, files, args.replicas)
-    if problem := kept_parts.missing_requirement(name, kept, new):
+    if problem := kept_parts.missing_requirement(name, kept, new) or kept_parts.outdated_folder(name, kept, new):
         raise BadRequest(problem)
     files.warnings.extend(
         f"{unit}: no instance is started; set Replicas= in [X-Argosy]"
@@ -210,7 +210,7 @@ def _refuse_other_project(
     ours = args.checkout
     theirs = record.checkout
     texts = {unit: part.content for unit, part in live.items()}
-    gone = sorted(live.keys() - files.texts.keys())
+    gone = sorted(live.keys() - {*files.texts, *args.ended})
     if 2 * len(gone) > len(live) and not (ours and theirs and identity.only_renames(ours, theirs, files.texts, texts)):
         raise BadRequest(
             f"the application {args.name} seems to be another project: this would destroy {', '.join(gone[:10])}. "

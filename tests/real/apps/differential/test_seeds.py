@@ -40,7 +40,7 @@ class Twins:
         if name != self._name:
             self._begin(name)
         is_option = self.author.is_named_by_option
-        plan = self._project.deploy(*(["--name", name] if is_option else []), "--verbose", "--accept=local-files")
+        plan = self._project.deploy_local_files(*(["--name", name] if is_option else []), "--verbose")
         print(plan)
         self._owners += "".join(re.findall(r".* belongs to the user .*\n", plan))
         self._compose(*(["--project-name", name] if is_option else []), "up", "--build", "--wait", "--remove-orphans")
