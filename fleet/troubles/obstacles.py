@@ -158,12 +158,7 @@ def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, servic
             fix = _close(spec, service, port, inner_ports[port])
             yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix, str(inner_ports[port]) not in routed)
         elif is_loopback_only(port.address) and exposed_database("", inner_ports[port]) and spec.is_compose_service:
-            reason = f"port {port} of {service} is bound to {port.address}, where a failover takes it away"
-            remedy = (
-                "Unless a program of the machine uses it, remove it from the file; if the file gives it no address, "
-                f"'--close-port {service}={inner_ports[port]}' does the same"
-            )
-            yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, is_certain=False)
+            continue  # That is the default. Its clients are on the same machine, and are lost with it.
         elif is_unbound(port.address):
             yield _open_port(spec, port, unit, service, str(targets[port.number]) in routed)
         elif str(targets[port.number]) not in routed:

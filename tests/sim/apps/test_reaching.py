@@ -287,6 +287,17 @@ def test_the_verdict_names_each_obstacle_with_a_command_that_removes_it(shop):
     assert (shop.survival()["answer"], shop.obstacles()) == ("yes", [])
 
 
+def test_a_database_on_the_loopback_address_survives_the_loss_of_its_machine(shop):
+    shop.write(db={"ports": ["5432:5432"]})
+    assert "published only on 127.0.0.1" in shop.run(0, "deploy")
+    assert (shop.survival()["answer"], shop.obstacles()) == ("yes", [])
+    (lost,) = shop.machines()
+    shop.yard.machines[lost].crash(power=True)
+    shop.yard.world.run(60)
+    (instance,) = shop.yard.ask("app.status", {"name": "shop"})["instances"]
+    assert instance["machine"] != lost and instance["active"] == "active"
+
+
 def test_an_image_that_only_an_expired_login_could_pull_is_an_obstacle(shop):
     def log_in() -> None:
         options = ("r.example", "--username", "ann", "--password-stdin", "--no-check")
