@@ -262,21 +262,26 @@ def _of_lines(unit: str, text: str, stored: str, is_restored: bool, granted: Col
         if (setting.section, setting.key) == ("X-Argosy", "Keys"):
             if not _narrows_keys(setting.value, _settings(unit, stored)):
                 return f"only administrators can give it further keys of the store: {setting.value[:80]}"
-        elif (setting.section, setting.key) == ("X-Argosy", "Route") and _only_names_port(setting.value, approved):
+        elif (setting.section, setting.key) == ("X-Argosy", "Route") and _only_names_ports(setting.value, approved):
             continue
         elif not _is_allowed(setting, (setting.section, setting.key, setting.value) in approved):
             return f"only administrators can write {setting.key}={setting.value[:80]} in [{setting.section}]"
     return ""
 
 
-def _only_names_port(value: str, approved: Collection[tuple[str, str, str]]) -> bool:
-    """Return whether a route is an approved one that had no port, and now has a number after its name.
+def _only_names_ports(value: str, approved: Collection[tuple[str, str, str]]) -> bool:
+    """Return whether a value of ``Route=`` is an approved one, in which routes that had no port now have a number.
 
     A translation adds the number when it closes that port. The operator chooses the container's ports anyway.
     """
-    without_port = re.sub(r"^([^,\s]+),port=\d+(?=[,\"]|$)", r"\1", value)
-    had_port = re.search(r",\s*port=", without_port, re.IGNORECASE)
-    return not had_port and ("X-Argosy", "Route", without_port) in approved
+    new = value.split(" ")
+    stored = (old.split(" ") for *key, old in approved if key == ["X-Argosy", "Route"])
+    return any(len(old) == len(new) and all(map(_is_same_route, old, new, strict=True)) for old in stored)
+
+
+def _is_same_route(old: str, new: str) -> bool:
+    had_port = re.search(r",\s*port=", old, re.IGNORECASE)
+    return new == old or (not had_port and re.sub(r'^([^,]+),port=[0-9]+(?=[,"]|$)', r"\1", new) == old)
 
 
 def _narrows_keys(value: str, stored: Iterable[Setting]) -> bool:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-from msgspec.structs import replace
-
 from ..apps import stored_routes
 from ..apps.choices import Choice, Kind
 from ..apps.notes import HAS_ROUTES
@@ -73,8 +71,7 @@ def _close(unit: Unit, closed: list[Port], chosen: list[routes.Route]) -> None:
     """Take the publications of ``--close-port`` out of the model."""
     first = next((port for port in unit.service.ports if port.protocol == "tcp"), None)
     if first is not None and first in closed:  # A route without a port would turn to the next published one.
-        pinned = (f"{text},port={first.target}" if lacks_port(text) else text for text in written_routes.texts(unit))
-        unit.service.extension = replace(unit.service.extension, route=list(pinned))
+        written_routes.rewrite(unit, lambda text: f"{text},port={first.target}" if lacks_port(text) else text)
     targets = {str(port.target) for port in closed if port.protocol == "tcp"}
     for route in (*chosen, *written_routes.parsed(unit)):
         if routes.tcp_port(route.name) and route.port in targets:

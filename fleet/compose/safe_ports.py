@@ -79,10 +79,9 @@ class _Publisher:
 
     def close_protected(self) -> None:
         """Close the ports without an address that would let in the visitors whom a route keeps out."""
-        first = self._first_target()
-        written = [route for member in self._members for route in written_routes.parsed(member)]
-        for route in (route for route in written if route.options.keeps_out and not route.options.redirect):
-            target = route.port or str(first)
+        for route, target in self._routes():
+            if not route.options.keeps_out:
+                continue
             protocols = ("tcp", "udp") if route.name.startswith(routes.TLS) else ("tcp",)  # HTTP/3 uses UDP.
             ports = [
                 port
@@ -106,11 +105,19 @@ class _Publisher:
                 unit.text.note("ports", f"{port.target} ({database}) is public by an administrator's decision")
             elif database_ports.restricted(unit.stem, port.target) in chosen or not self._is_live(port):
                 port.host_ip = LOOPBACK
+                if any(target == str(port.target) for _, target in self._routes()):
+                    written_routes.leave_bridge(unit)
                 text = (
                     f"{port.target} ({database}) is published only on {LOOPBACK}, and other services reach it by name"
                 )
-                remedy = f"for clients on other machines, write 0.0.0.0:{port.published}:{port.target}"
+                remedy = f"for other machines or host.docker.internal, write 0.0.0.0:{port.published}:{port.target}"
                 unit.text.note("ports", f"{text}; {remedy}", PUBLISHES_PORTS)
+
+    def _routes(self) -> list[tuple[routes.Route, str]]:
+        """Return the written routes that lead to the container, each with its port there."""
+        first = str(self._first_target())
+        written = (route for member in self._members for route in written_routes.parsed(member))
+        return [(route, route.port or first) for route in written if not route.options.redirect]
 
     def _first_target(self) -> int:
         """Return the port to which a route leads if it names none."""

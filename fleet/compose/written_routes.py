@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -14,10 +15,20 @@ from .context import Unit
 _BRIDGE = "default-bridge"
 
 
-def texts(unit: Unit) -> list[str]:
-    """Return the values of ``x-argosy.route``."""
+def _values(unit: Unit) -> list[str]:
+    """Return the values of ``x-argosy.route``. Each becomes a line of ``Route=``."""
     given = unit.service.extension.route
     return [given] if isinstance(given, str) else given
+
+
+def texts(unit: Unit) -> list[str]:
+    """Return the routes of ``x-argosy.route``."""
+    return [route for value in _values(unit) for route in _routes_in(value)]
+
+
+def _routes_in(value: str) -> list[str]:
+    """Spaces separate the routes of a value, unless it sets a header, which may contain them."""
+    return [value] if ",header=" in value else value.split()
 
 
 def parsed(unit: Unit) -> list[routes.Route]:
@@ -34,13 +45,19 @@ def lacks_port(route: str) -> bool:
     return "port" not in dict(routes.parts_of(route)) and not route.startswith(routes.TLS)
 
 
+def rewrite(unit: Unit, change: Callable[[str], str]) -> None:
+    """Apply a function to each route of ``x-argosy.route``. Routes that share a line stay in it."""
+    changed = [" ".join(map(change, _routes_in(value))) for value in _values(unit)]
+    unit.service.extension = replace(unit.service.extension, route=changed)
+
+
 def lead_to(unit: Unit, port: int) -> None:
     """Give the routes that name no port this one, so that they do not turn to the next published port."""
 
     def explicit(route: str) -> str:
         return with_options(route, [("port", str(port))]) if lacks_port(route) else route
 
-    unit.service.extension = replace(unit.service.extension, route=list(map(explicit, texts(unit))))
+    rewrite(unit, explicit)
     for route in unit.label_routes:
         unit.text.replace_word("X-Argosy.Route", route, explicit(route))
 

@@ -52,6 +52,11 @@ def test_routes_without_a_port_do_not_turn_to_the_next_one():
     assert reach(found) == expected | {"PublishPort=2222:22"}
 
 
+def test_each_route_of_a_value_with_several_counts():
+    found = routed("8080:80 2222:22", f"a.test b.test,{ALLOW} tcp:2200,port=22")
+    assert reach(found) == {f"Route=a.test,port=80 b.test,port=80,{ALLOW} tcp:2200,port=22", "PublishPort=2222:22"}
+
+
 def test_a_protected_route_from_labels_closes_its_port():
     labels = {
         "traefik.http.routers.a.rule": "Host(`a.test`)",
@@ -97,6 +102,9 @@ def test_an_earlier_translation_changes_nothing_for_an_operator_and_reopens_noth
         (f"a.test,{ALLOW}", "a.test,port=80", False),
         (f"a.test,{ALLOW}", f"b.test,port=80,{ALLOW}", False),
         ("a.test,port=80", "a.test,port=22", False),
+        (f"a.test,port=81 b.test,{ALLOW}", f"a.test,port=81 b.test,port=80,{ALLOW}", True),
+        (f"a.test b.test,{ALLOW}", "a.test,port=80 b.test,port=80", False),
+        (f"a.test a.test/admin,{ALLOW}", "a.test,port=80", False),
         ("a.test,hsts,port=80", "a.test,port=22,hsts,port=80", False),
     ],
 )
@@ -155,3 +163,10 @@ def test_the_address_of_a_network_counts_for_a_database():
 )
 def test_only_a_port_that_is_open_stays_open(deployed, expected):
     assert published(chosen({"web": {"ports": ports("5432:5432")}, "other": {}}, deployed=deployed)) == {expected}
+
+
+@pytest.mark.parametrize(("route", "network"), [("a.test", "default-bridge.network"), ("a.test,port=80", "bridge")])
+def test_the_ingress_still_reaches_a_database_of_the_default_bridge(route, network):
+    web = {"network_mode": "bridge", "ports": ports("9200:9200", "8080:80"), "x-argosy": {"route": route}}
+    found = chosen({"web": web})
+    assert "127.0.0.1:9200:9200" in published(found) and f"Network={network}" in lines(found)
