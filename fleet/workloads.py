@@ -326,8 +326,8 @@ class Handle(Protocol):
         """Return the container that the unit keeps between its runs, if there is one."""
         return None
 
-    def discard_container(self) -> None:
-        """Remove the kept container, unless it is running or starting."""
+    def discard_container(self, reason: str = "") -> None:
+        """Remove the kept container, unless it is running or starting. A ``reason`` goes to the unit's log."""
         return
 
     def keep_host_name(self, wanted: HostName) -> None:

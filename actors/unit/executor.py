@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from fleet import workloads
 from fleet.causes import OF_PULLS, Cause
+from fleet.container.kept import may_prevent_start
 from fleet.images.names import shortened
 from fleet.records.units import Served
 from fleet.recovery import Found, is_start, recover
@@ -441,4 +442,14 @@ class Executor:
             self.hooks.clean_up(service.spec, is_restarting)
         if service.sub is not Sub.START_POST:  # The engine may already have reported the health of this run.
             self._health.follow(service.spec, service.is_up, self.status.since)
+        if service.sub is Sub.FAILED and service.wanted and workload.link is Link.UP:
+            self._retry_without_old_files(service)
         self.report()
+
+    def _retry_without_old_files(self, service: Service) -> None:
+        """Let a service that has given up start in a new container, if a file such as a stale lock may be the cause."""
+        handle = self._workload.handle
+        kept = handle.kept_container()
+        if kept is not None and may_prevent_start(kept, self._workload.notes.runs):
+            handle.discard_container("it has failed to start with the files of an earlier run")
+            self.reset(service)

@@ -8,11 +8,12 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
 from msgspec import Struct
 
 from ..records import Run
-from ..service_types import UNHEALTHY
+from ..service_types import UNHEALTHY, Exit
 from ..unitfile.secrets import is_login
 from ..unitfile.spec import UnitSpec
 
@@ -22,6 +23,8 @@ FAILED_STARTS_MAX = 5
 _STARTING_S = 30.0
 #: The results of a run that has failed by itself, and was not killed.
 _ERRORS = ("exit-code", "core-dump")
+#: The exit of a run whose container could not be started, as in ``docker run``.
+_NOT_STARTED = str(Exit(125))
 
 
 class Kept(Struct, frozen=True):
@@ -35,6 +38,8 @@ class Kept(Struct, frozen=True):
     address: str = ""
     #: The digest of its secrets. It is None if an earlier version of Argosy has created the container.
     secrets: str | None = None
+    #: When the first of its runs began, in seconds since 1970.
+    began: float = 0.0
 
     def is_for(self, content_hash: str, fence: int) -> bool:
         """Return whether the container belongs to this unit file and this placement."""
@@ -71,8 +76,27 @@ def keeping(spec: UnitSpec, secrets: Mapping[str, bytes], runs: Sequence[Run]) -
 def _objection(runs: Sequence[Run]) -> str:
     if runs and runs[-1].result == UNHEALTHY:
         return "it was unhealthy"
-    failed = [run for run in runs[-FAILED_STARTS_MAX:] if run.result in _ERRORS and run.ended - run.began < _STARTING_S]
-    return f"its last {FAILED_STARTS_MAX} starts have failed" if len(failed) == FAILED_STARTS_MAX else ""
+    has_failed_often = len(_failed_starts(runs)) >= FAILED_STARTS_MAX
+    return f"its last {FAILED_STARTS_MAX} starts have failed" if has_failed_often else ""
+
+
+def _failed_starts(runs: Sequence[Run]) -> list[Run]:
+    """Return the failed starts with which ``runs`` end, the latest first."""
+    return list(takewhile(_is_failed_start, reversed(runs)))
+
+
+def _is_failed_start(run: Run) -> bool:
+    """A start that has not reached the container's program, as when its port is taken, says nothing about its files."""
+    return run.result in _ERRORS and run.exit != _NOT_STARTED and run.ended - run.began < _STARTING_S
+
+
+def may_prevent_start(kept: Kept, runs: Sequence[Run]) -> bool:
+    """Return whether the last starts have failed, and all in a container with the files of an earlier run.
+
+    A service that would stay down then gets a new container first. If that fails too, the files were not the cause.
+    """
+    failed = _failed_starts(runs)
+    return bool(failed) and kept.began < failed[-1].began
 
 
 def why_not(kept: Kept, wanted: Keeping, content_hash: str, fence: int) -> str:

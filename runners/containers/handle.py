@@ -238,11 +238,13 @@ class ContainerHandle(Handle):
     def kept_container(self) -> Kept | None:
         return self._kept.known
 
-    def discard_container(self) -> None:
+    def discard_container(self, reason: str = "") -> None:
         known = self._kept.known
         if self._ready and known is not None and self._current is None and self._start is None:
             self._kept.forget()
             self._spawn(self._discard(known.id))
+            if reason:
+                self._write(f"the container is replaced with a new one, because {reason}")
 
     async def _discard(self, container: str) -> None:
         with suppress(EngineUnavailable, Refused):  # The next start or the next handle removes it.
@@ -505,7 +507,7 @@ class ContainerHandle(Handle):
                     tail = self._tail_of(seen)
                     await drain(self._calls, tail)
                     tail.close()
-                    self._note_end(seen, seen.end())
+                    self._note_end(seen, await self._true_end(seen, seen.end()))
                 await (self._keep_stopped(seen.id) if self._kept.has_id(seen.id) else self._remove(seen.id))
         recorded = self._record.running
         if current is None and recorded is not None:  # it ran, and somebody removed it
@@ -674,6 +676,8 @@ class ContainerHandle(Handle):
             return
         if sequel.was_stopped and end == Exit():  # it has handled the signal, and has not completed its work
             end = Exit(signal=signal.SIGTERM)
+        elif self._stopped != seen.id:
+            end = await self._true_end(seen, end)
         event = None
         if end is REMOVED:  # another handle may have seen how it ended
             saved = ContainerRecord.read(self._folder)
@@ -694,6 +698,13 @@ class ContainerHandle(Handle):
                 await self._put_holder_away()
         except EngineUnavailable, Refused:
             pass  # the next start or the next handle removes it
+
+    async def _true_end(self, seen: ContainerState, end: Exit) -> Exit:
+        """Report a service that the engine has ended in its own shutdown as terminated, and so not as completed."""
+        may_complete = end == Exit() and self._kept.has_id(seen.id)
+        if may_complete and not await restarts.has_ended_by_itself(self._calls, self.unit, seen):
+            return Exit(signal=signal.SIGTERM)
+        return end
 
     async def _put_away(self, seen: ContainerState) -> None:
         """Keep or remove a container whose end is reported. If it has been started again since, ask for a new run."""

@@ -40,7 +40,10 @@ class KeptContainer:
 
     def keep(self, container: ContainerState, record: ContainerRecord, secrets: str | None) -> None:
         """Keep the container of the record's run. A full disk does not stop the unit."""
-        known = Kept(container.id, record.content_hash, record.fence, container.address, secrets)
+        began = float(record.notes.get("began", 0.0))
+        if self.known is not None and self.known.id == container.id:
+            began = self.known.began
+        known = Kept(container.id, record.content_hash, record.fence, container.address, secrets, began)
         if known != self.known:
             self.known = known
             with suppress(OSError):

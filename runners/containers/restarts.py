@@ -1,4 +1,4 @@
-"""Recognizes ``docker restart`` and ``docker stop``, which begin in the same way."""
+"""Recognizes ``docker restart`` and ``docker stop``, which begin in the same way, and the engine's own shutdown."""
 
 from __future__ import annotations
 
@@ -47,15 +47,24 @@ async def _was_stopped(calls: EngineCalls, unit: str, ended: ContainerState) -> 
     """The engine logs a stop only after the container's exit, but its signal before."""
     read = partial(calls.engine.call, QUERY_S_MAX, partial(_actions, ended))
     actions = await calls.call(unit, read)
-    if actions == {"kill"}:
+    if "kill" in actions and "stop" not in actions:
         await asyncio.sleep(_PAUSE_S)
         actions = await calls.call(unit, read)
     return "stop" in actions
 
 
+async def has_ended_by_itself(calls: EngineCalls, unit: str, ended: ContainerState) -> bool:
+    """Return whether the engine has seen a container exit without a stop. It forgets all events when it shuts down."""
+    try:
+        actions = await calls.call(unit, partial(calls.engine.call, QUERY_S_MAX, partial(_actions, ended)))
+    except EngineUnavailable, Refused:
+        return False
+    return "die" in actions and "stop" not in actions
+
+
 def _actions(container: ContainerState, client: Any) -> set[str]:
-    """Return which of ``kill`` and ``stop`` the engine remembers of a container since its last start."""
-    filters = {"type": "container", "container": container.id, "event": ["kill", "stop"]}
+    """Return which of ``kill``, ``stop`` and ``die`` the engine remembers of a container since its last start."""
+    filters = {"type": "container", "container": container.id, "event": ["kill", "stop", "die"]}
     since = f"{max(container.started_at, 1):.6f}"
     stream = client.events(since=since, until=f"{time.time():.9f}", filters=filters, decode=True)
     try:

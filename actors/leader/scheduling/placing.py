@@ -90,7 +90,8 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
             evict(turn, Eviction(spec, machine, Urgency.FORCED, "it runs once from now on", "constraint"))
         if alive:
             continue
-        if spec.type == "oneshot" and unit not in view.holders and has_lost_its_work(view, unit):
+        may_end = spec.type == "oneshot" or spec.may_complete
+        if may_end and unit not in view.holders and has_lost_its_work(view, unit):
             turn.steps.add([view.stored.guard(unit)], [commands.delete(key_of(DONE, unit))])
             turn.unplaced[unit] = "it runs again, because the storage that it prepared is gone"
             continue

@@ -260,7 +260,7 @@ def _instance(view: View, unit: str, near: str) -> Instance:
 
 
 def has_lost_its_work(view: View, unit: str) -> bool:
-    """Whether a completed job must run again, because one of its volumes was given up."""
+    """Whether a completed unit that others start after must run again, because one of its volumes was given up."""
     if not view.runs_once(unit) or any(machine in view.alive for machine in view.placed.get(unit, ())):
         return False
     end = view.job_end(unit)
@@ -268,7 +268,7 @@ def has_lost_its_work(view: View, unit: str) -> bool:
         return False
     spec = view.specs[unit]
     volumes = view.placements.volumes
-    if spec.type != "oneshot" or is_backup(spec):
+    if is_backup(spec) or not view.dependencies.services_of(unit):
         return False
     return not all(volumes.home(volume, unit) for volume in volumes.fixed(spec))
 

@@ -7,8 +7,10 @@ import pytest
 from fleet.container import kept
 from fleet.container.kept import FAILED_STARTS_MAX, Keeping, Kept
 from fleet.records import Run
+from fleet.service_types import Exit
 from fleet.unitfile import dialect, parser, secrets
 from fleet.unitfile.spec import UnitSpec
+from fleet.workloads import NOT_CREATED
 
 SERVICE = "[Container]\nImage=r.example/app:1\nPidsLimit=100\n[X-Argosy]\nApplication=shop\n"
 FAILED_START = Run(100.0, 101.0, "exit-code", "1")
@@ -33,6 +35,7 @@ def test_only_the_services_of_compose_files_keep_their_containers() -> None:
         ([FAILED_START] * FAILED_STARTS_MAX + [Run(100.0, 101.0, "success", "0")], False),
         ([Run(100.0, 700.0, "exit-code", "1")] * FAILED_STARTS_MAX, False),
         ([Run(100.0, 101.0, "signal", "KILL")] * FAILED_STARTS_MAX, False),
+        ([Run(100.0, 101.0, "exit-code", str(Exit(NOT_CREATED)))] * FAILED_STARTS_MAX, False),
         ([Run(100.0, 700.0, "unhealthy", "0")], True),
         ([Run(100.0, 700.0, "unhealthy", "0"), FAILED_START], False),
     ],
@@ -40,6 +43,22 @@ def test_only_the_services_of_compose_files_keep_their_containers() -> None:
 def test_healing_and_repeated_failed_starts_replace_a_container(runs: list[Run], is_replaced: bool) -> None:
     wanted = kept.keeping(load(), {}, runs)
     assert bool(kept.why_not(Kept("c", "h", 7), wanted, "h", 7)) == is_replaced
+
+
+@pytest.mark.parametrize(
+    ("began", "runs", "is_suspect"),
+    [
+        (50.0, [FAILED_START], True),
+        (50.0, [Run(50.0, 99.0, "exit-code", "1"), FAILED_START], True),
+        (50.0, [Run(100.0, 700.0, "exit-code", "1")], False),
+        (100.0, [FAILED_START, Run(102.0, 103.0, "exit-code", "1")], False),
+        (102.0, [FAILED_START, Run(102.0, 103.0, "exit-code", "1")], False),
+    ],
+)
+def test_a_container_is_suspect_only_if_it_is_older_than_the_failed_starts(
+    began: float, runs: list[Run], is_suspect: bool
+) -> None:
+    assert kept.may_prevent_start(Kept("c", "h", 7, began=began), runs) == is_suspect
 
 
 def test_a_changed_secret_replaces_a_container_and_a_registry_login_does_not() -> None:

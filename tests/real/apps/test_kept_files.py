@@ -89,11 +89,16 @@ def test_a_restart_and_a_stop_keep_the_files_unless_the_token_is_needed(project:
     assert_works_with_its_files(project)
 
 
-def test_a_power_cut_keeps_the_files(project: Project) -> None:
+def test_a_power_cut_keeps_the_files_unless_they_would_keep_a_service_down(project: Project) -> None:
+    for service in ("once", "twice"):
+        project.read(service, "test -d /tmp/lock && echo written > /tmp/note")
     project.site[1].ok("sync")
     project.site.cut_power(1)
     project.site.power_on(1)
     assert_works_with_its_files(project)
+    for service in ("once", "twice"):
+        project.read(service, "test ! -e /tmp/note")
+        project.await_log(service, "it has failed to start with the files of an earlier run")
 
 
 def test_a_change_replaces_the_container_and_a_removal_leaves_none(project: Project) -> None:

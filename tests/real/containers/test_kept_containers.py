@@ -138,6 +138,35 @@ def test_files_outlast_a_restart_of_the_engine_and_a_lost_record(
     assert start(unit) == container and counts(unit) == [1, 2]
 
 
+@pytest.mark.parametrize("is_watched", [True, False])
+def test_a_service_that_the_engine_ends_in_its_shutdown_has_not_completed(
+    make_host: Callable[..., Host], engine: EngineHere, is_watched: bool
+) -> None:
+    unit = make_host().unit()
+    start(unit)
+    if not is_watched:
+        unit.host.end()
+    engine.stop()
+    engine.start()
+    ended = unit.await_(Ended) if is_watched else make_host().unit().seen(Hello)[0].ends["main"]
+    assert ended == Ended("start.0", True, signal=signal.SIGTERM)
+
+
+@pytest.mark.parametrize("is_watched", [True, False])
+def test_a_service_that_exits_by_itself_has_completed(
+    make_host: Callable[..., Host], engine: EngineHere, is_watched: bool
+) -> None:
+    unit = make_host().unit()
+    container = start(unit)
+    if not is_watched:
+        unit.host.end()
+    with closing(engine.client()) as client:
+        client.exec_start(client.exec_create(container, ["sh", "-c", "kill 1"]), detach=True)
+        client.wait(container)
+    ended = unit.await_(Ended) if is_watched else make_host().unit().seen(Hello)[0].ends["main"]
+    assert ended == Ended("start.0", True, 0)
+
+
 @pytest.mark.parametrize(
     ("options", "reason"),
     [

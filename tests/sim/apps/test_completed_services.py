@@ -11,6 +11,7 @@ from fleet.workloads import Ended
 from kernel.sim import Faults, World
 from runners.sim.processes import _Shim
 
+from ...fleet.compose.projects import volume
 from ..stage import Stage
 from ..units.test_shutdown import shut_down
 from .test_depends_on import Composed
@@ -105,6 +106,27 @@ def test_one_that_completes_on_its_next_machine_is_not_sent_back(shop: Seeded) -
     shop.fleet.do("machine.undrain", machine=home)
     shop.world.run(400)
     assert shop.started == ["seed"] and shop.states()["seed"] == "completed"
+
+
+@pytest.mark.parametrize("is_given_up", [True, False])
+def test_one_that_has_filled_a_volume_for_another_runs_again_only_if_that_is_given_up(
+    shop: Seeded, is_given_up: bool
+) -> None:
+    seed = ON_AGENTS | {"volumes": [volume("data", "/assets")]}
+    web = seed | {"restart": "always", "depends_on": {"seed": {"condition": "service_started"}}}
+    assert not shop.up({"seed": seed, "web": web})
+    home = shop.stage.where("shop-seed")
+    shop.complete(SEED)
+    shop.world.run(1)
+    shop.started.clear()
+    cut_power(shop, home)
+    shop.world.run(60)
+    if is_given_up:
+        shop.fleet.do("volume.forget", volume="shop.data", machine=home)
+    else:
+        shop.stage.machine(home).start()
+    shop.world.run(60)
+    assert sorted(shop.started) == (["seed", "web"] if is_given_up else ["web"])
 
 
 def test_one_that_has_failed_runs_again(shop: Seeded) -> None:

@@ -21,9 +21,15 @@ services:
   keyed:
     <<: *service
     x-argosy: {keys: /config/ read}
-  locking:
+  locking: &locking
     <<: *service
     command: [sh, -c, "mkdir /tmp/lock && exec sleep 86400"]
+  once:
+    <<: *locking
+    restart: "no"
+  twice:
+    <<: *locking
+    restart: on-failure:1
   checked:
     <<: *service
     healthcheck: {test: "test ! -e /tmp/broken", interval: 1s, retries: 2}
