@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from runners.volumes import _contents
-from runners.volumes._contents import has_data
+from runners.volumes._contents import FolderCheck
 
 
 @pytest.fixture
@@ -30,12 +30,12 @@ def volume(image: Path, tmp_path: Path) -> Path:
 def test_folders_and_pipes_are_no_data(tmp_path: Path) -> None:
     (tmp_path / "uploads" / "new").mkdir(parents=True)
     os.mkfifo(tmp_path / "pipe")
-    assert not has_data(tmp_path, None)
+    assert not FolderCheck().has_data(tmp_path, None)
 
 
 def test_the_files_of_the_image_are_data_only_if_they_cannot_be_compared(volume: Path, image: Path) -> None:
-    assert not has_data(volume, image)
-    assert has_data(volume, None)
+    assert not FolderCheck().has_data(volume, image)
+    assert FolderCheck().has_data(volume, None)
 
 
 @pytest.mark.parametrize(
@@ -48,17 +48,26 @@ def test_the_files_of_the_image_are_data_only_if_they_cannot_be_compared(volume:
     ids=["changed", "added", "link"],
 )
 def test_any_written_file_is_data(volume: Path, image: Path, write: Callable[[Path], object]) -> None:
+    check = FolderCheck()
+    assert not check.has_data(volume, image)
     write(volume)
-    assert has_data(volume, image)
+    assert check.has_data(volume, image)
+    assert check.has_data(volume, None)
+
+
+def test_the_files_of_the_image_stay_unwritten_when_the_container_stops(volume: Path, image: Path) -> None:
+    check = FolderCheck()
+    assert not check.has_data(volume, image)
+    assert not check.has_data(volume, None)
 
 
 def test_a_volume_that_is_too_large_to_check_has_data(
     volume: Path, image: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_contents, "ENTRIES_MAX", 1)
-    assert has_data(volume, image)
+    assert FolderCheck().has_data(volume, image)
 
 
 def test_a_folder_that_the_host_cannot_see_is_not_taken_for_empty(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
-        has_data(tmp_path / "elsewhere", None)
+        FolderCheck().has_data(tmp_path / "elsewhere", None)
