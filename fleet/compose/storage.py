@@ -162,11 +162,21 @@ class Storage:
             not unit.is_job and (unit.replicas or 1) == 1 and not folders.is_scratch(mount.target, unit.service.volumes)
         )
 
+    def _declared_on_loss(self, unit: Unit) -> str:
+        """Return a service's own rule for the loss of its volumes, if it has one.
+
+        A variable that asks a known cache to keep its data counts as one, because the cluster may not see its value.
+        """
+        service = unit.service
+        values = filter(None, service.environment.values())
+        keeps_data = self._context.source.is_since("0.12.0") and of_images.is_lasting_store(service.image, values)
+        return service.extension.on_volume_loss or ("wait" if keeps_data else "")
+
     def translate(self, unit: Unit) -> None:
         """Add the mounts of a service."""
         text = unit.text
         # A declaration precedes all movable volumes; see ``fleet/volumes/loss.py``.
-        text.add(f"{EXTENSION}.on_volume_loss", "X-Argosy.OnVolumeLoss", unit.service.extension.on_volume_loss)
+        text.add(f"{EXTENSION}.on_volume_loss", "X-Argosy.OnVolumeLoss", self._declared_on_loss(unit))
         is_database = folders.is_database(unit.service.image) and not unit.is_job
         if is_database and not self._context.source.is_upgraded and not self._may_keep_data(unit):
             text.warn(
@@ -440,7 +450,7 @@ class Storage:
         )
         text.add_verbatim(_ORIGIN, "Volume", f"{name}:{target}:nocopy" if mount.volume.nocopy else f"{name}:{target}")
         text.add_verbatim(_ORIGIN, "X-Argosy.MovableVolumes", name)
-        declared = unit.service.extension.on_volume_loss
+        declared = self._declared_on_loss(unit)
         if waits or not declared:
             text.add(_ORIGIN, "X-Argosy.OnVolumeLoss", "wait" if waits else "start-empty")
         service = unit.service

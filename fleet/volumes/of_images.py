@@ -70,6 +70,11 @@ def is_cache(image: str, settings: Iterable[str]) -> bool:
     return _KEY_VALUE_STORE.fullmatch(name) is not None and _PERSISTENCE.search(" ".join(settings)) is None
 
 
+def is_lasting_store(image: str, settings: Iterable[str]) -> bool:
+    """Whether a container would be a known cache, if these settings did not ask it to keep its data."""
+    return is_cache(image, ()) and not is_cache(image, settings)
+
+
 def fate(waits: bool, is_only_cache: bool = False) -> str:
     """Describe for a plan what becomes of a movable volume.  The cluster decides later whether to replicate it."""
     condition = "a drain moves it along; if it is not replicated and its machine is lost"

@@ -131,6 +131,19 @@ def test_redis_is_a_cache_unless_it_is_asked_to_keep_its_data(files: Files, comm
 
 
 @only("image", "anonymous")
+@pytest.mark.parametrize(
+    ("arguments", "is_cache"),
+    [("--maxmemory 1gb", True), ("--appendonly yes", False), ("--requirepass example-7781 --save 60 1", False)],
+)
+def test_a_private_variable_may_ask_redis_to_keep_its_data(files: Files, arguments: str, is_cache: bool) -> None:
+    files.author.folder.mkdir()
+    (files.author.folder / "redis.env").write_text(f"REDIS_ARGS={arguments}\n")
+    files.deploy(REDIS | {"env_file": "redis.env"})
+    files.write()
+    assert files.fails_over() == is_cache
+
+
+@only("image", "anonymous")
 def test_a_service_may_ask_to_wait_in_any_case(files: Files) -> None:
     files.deploy(REDIS | {"x-argosy": {"on_volume_loss": "wait"}})
     assert not files.fails_over()
