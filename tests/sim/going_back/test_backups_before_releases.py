@@ -98,6 +98,14 @@ def test_the_old_version_serves_meanwhile_and_no_client_is_needed(owner, monkeyp
     assert status(owner)["release"] == 2 and backups(owner) == [0, 2]
 
 
+@pytest.mark.parametrize("options", ["", "--backup"])
+def test_a_slow_backup_is_named_as_what_the_release_waits_for(owner, monkeypatch, options):
+    slow_down_repository(owner, monkeypatch, 60)
+    said = owner.deploy(options)
+    assert f"waiting: for {UNIT}" in said
+    assert (f"'argosy unit stop {UNIT}'" in said) == (not options)
+
+
 def test_it_outlasts_a_power_cut(owner, monkeypatch):
     slow_down_repository(owner, monkeypatch, 30)
     owner.deploy("--no-block")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from fleet.apps.clones._preview_routes import NOBODY
+from fleet.apps.data_jobs import release_backup_unit
 from fleet.apps.parts import Seen
-from fleet.apps.records import AppRecord, Change, Contents, Deployment, Part, Phase, Stage
+from fleet.apps.records import AppRecord, Change, Contents, Deployment, Part, PendingBackup, Phase, Stage
 from fleet.apps.release import is_at_work
 from fleet.apps.replicas import instance_spec
 from fleet.causes import Cause
@@ -65,7 +66,7 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
         if deployment is not None and unit in newest.changes:
             if stage := _stage(unit, newest.changes[unit], deployment, one, part):
                 state = stage
-                detail = _about_stage(unit, stage, deployment, one, part, fleet.wall())
+                detail = _about_stage(name, unit, stage, deployment, one, part, fleet.wall())
             elif deployment.phase is Phase.ROLLING and unit in newest.not_listening and not down:
                 state = "starting"
                 detail = f"waiting up to {part.policy.deadline:g} s for its routed port to accept connections"
@@ -148,6 +149,11 @@ def _has_passed(deployment: Deployment, unit: str) -> bool:
     return unit in deployment.progress and deployment.progress[unit].stage in (Stage.UP, Stage.DONE)
 
 
+def _awaited_backup(deployment: Deployment) -> PendingBackup | None:
+    """Return the backup of a release while it is being made."""
+    return deployment.backup if deployment.backup is not None and deployment.backup.since else None
+
+
 def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: Part) -> str:
     """What a deployment is doing with a part; empty if it is done with it."""
     stage = deployment.progress[unit].stage if unit in deployment.progress else None
@@ -158,7 +164,7 @@ def _stage(unit: str, change: Change, deployment: Deployment, seen: Seen, part: 
         return "restoring" if deployment.stopping_since else "waiting"
     if deployment.phase is Phase.FETCHING and deployment.maintenance is not None and deployment.maintenance.since:
         return "waiting"
-    if deployment.phase is Phase.FETCHING and deployment.obstacles:
+    if deployment.phase is Phase.FETCHING and (deployment.obstacles or _awaited_backup(deployment)):
         return "waiting"
     if deployment.phase is not Phase.ROLLING:
         return ("fetching" if part.has_image else "waiting") if deployment.phase is Phase.FETCHING else ""
@@ -185,12 +191,18 @@ def _is_long_at_work(run: Run, now: float) -> bool:
     return run.state.is_at_work and now - run.state.since > _AT_WORK_S
 
 
-def _about_stage(unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part, now: float) -> str:
+def _about_stage(
+    application: str, unit: str, stage: str, deployment: Deployment, seen: Seen, part: Part, now: float
+) -> str:
     """What a part is waiting for; the ordinary steps of a start are not worth a word."""
     if unit in deployment.overdue:
         return "its start is still at work, and may be changing data; 'argosy app rollback' ends it"
     if stage == "waiting" and unit in deployment.obstacles:
         return f"up to {part.policy.deadline:g} s before anything is changed: {deployment.obstacles[unit]}"
+    if stage == "waiting" and (backup := _awaited_backup(deployment)) is not None:
+        service = release_backup_unit(application)
+        way_out = "" if backup.is_required else f"; 'argosy unit stop {service}' goes on without a backup"
+        return f"for {service}{way_out}"
     if stage == "waiting" and deployment.restores:
         return "for its data; 'argosy volume list' shows how far that is"
     if stage == "waiting":
