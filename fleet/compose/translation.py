@@ -77,7 +77,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
         process.translate(context, unit, hider)
         networks.translate(unit)
         storage.translate(unit)
-        dumps.translate(context, unit, passwords)
+        dumps.translate(context, unit, passwords, private)
         contents.translate(context, unit, granted)
         private_keys.write(context, unit)
         lifecycle.translate(context, unit, hider, awaited)

@@ -18,6 +18,7 @@ from actors.operator.verbs.image import Declared
 from fleet.cluster.limits import SECRETS_LIMIT
 from fleet.container.arguments import ContainerRun
 from fleet.images.port import Account
+from fleet.unitfile import parser
 from fleet.unitfile.dialect import marked
 from kernel.sim import Faults, World
 from runners.sim.processes import SimHandle
@@ -93,6 +94,23 @@ def test_the_container_gets_what_a_reader_does_not_see_and_the_plan_names_change
     assert "SMTP_LOGIN=postman" in shop.created["Env"]
     shop.shell.ok("app", "rollback", "shop")
     assert "SMTP_LOGIN=mailer" in shop.created["Env"]
+
+
+@pytest.mark.parametrize(
+    ("dump", "stored"),
+    [
+        ('export --as=${STRIPE_SK} "to ${STRIPE_SK}x"', 'export --as=${STRIPE_SK} "to ${STRIPE_SK}x"'),
+        ("export '${STRIPE_SK}'", f"export '{STRIPE}'"),
+        ("export ${ELSEWHERE}", "export not-of-the-container"),
+    ],
+    ids=["expanded", "quoted", "unknown"],
+)
+def test_a_dump_reads_a_private_value_from_its_container_where_a_shell_can(shop: Site, dump: str, stored: str) -> None:
+    shop.write(web={"environment": PASSED, "volumes": ["rows:/rows"], "x-argosy": {"dump": dump}})
+    shop.set_variables(STRIPE_SK=STRIPE, SMTP_LOGIN="mailer", ELSEWHERE="not-of-the-container")
+    shop.deploy()
+    spec, _ = parser.load("shop-web.service", marked(shop.shell.ok("unit", "cat", "shop-web")))
+    assert spec.dump_command == ("/bin/sh", "-c", stored)
 
 
 def test_a_reader_cannot_test_a_guess_with_a_plan(shop: Site) -> None:
