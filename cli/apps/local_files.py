@@ -9,7 +9,10 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from shlex import quote
 
+from actors.operator.access import Forbidden
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app_backup as app_backup_verbs
+from actors.operator.verbs import file as file_verbs
 from fleet.apps.local_mounts import OPTION, LocalChanges, LocalMount
 from fleet.apps.project import Note, Project
 from fleet.files import archive, local_changes, sync
@@ -44,6 +47,8 @@ class Review:
         self._session = session
         self._application = project.name
         self._shipment = shipment
+        #: The live versions that this caller may not read, because only administrators may change their units.
+        self._withheld: set[str] = set()
         self._git = Repositories(Path(project.directory))
         deployed = read_deployed(session, project.name) if project.local_mounts else None
         texts = deployed.texts if deployed is not None else {}
@@ -61,7 +66,7 @@ class Review:
 
     def _review_file(self, mount: LocalMount, path: Path) -> None:
         live = self._live_version(mount)
-        exists = presence.exists(path)
+        exists = presence.exists(path) and not path.is_dir()
         if not live or (exists and self._is_unchanged(mount, path, live)):
             return
         standing = self._git.standings(path, [b""])[b""]
@@ -86,14 +91,14 @@ class Review:
         if reports == [] or local.kind is Kind.OMITTED:
             return  # The folder will be imported into a new volume, or nothing of it is shipped.
         released = self._read_tree(version)
-        known = local_changes.live_leaves(released, local, reports)
-        live = local_changes.assumed_leaves(local) if known is None else known
+        live = local_changes.live_leaves(released, local, reports)
+        if live is None:
+            self._review_unknown(mount, path, version)
+            return
         standings = self._standings(path, live | local_changes.leaves_of(local))
         selection = local_changes.select(local, live, standings, mount.policy)
-        is_held = mount.policy is Policy.KEEP_LIVE and bool(selection.doubtful)
-        if known is None and (is_held or local.is_placeholder):
-            self._ship_nothing(mount, path)
-            return
+        if version in self._withheld and selection.leaves == live:
+            self._shipment.keep(path, version)
         leaves = local_changes.within_limits(selection.leaves, local)
         self._shipment.revise(path, local_changes.tree_of(leaves, [local, released] if released else [local]))
         if selection.absent:
@@ -104,11 +109,19 @@ class Review:
             content = b"".join(leaves[inner].digest for inner in doubtful if inner in leaves)
             self._report(mount, doubtful, {standings[inner] for inner in doubtful}, content)
 
-    def _ship_nothing(self, mount: LocalMount, path: Path) -> None:
-        """Leave a volume alone whose files are unknown, since any tree would delete those that it lacks."""
-        self._shipment.revise(path, Node(b"", Kind.OMITTED))
-        text = "nothing of it is shipped, because its volume cannot be examined; deploy again once the service runs"
-        self.notes.append(Note(mount.shown, text, is_warning=True))
+    def _review_unknown(self, mount: LocalMount, path: Path, version: str) -> None:
+        """Protect a volume whose files are unknown, since any tree would delete those that it lacks."""
+        local = self._shipment.synced[path].tree
+        if mount.policy is Policy.KEEP_LIVE or local.is_placeholder:
+            self._shipment.revise(path, Node(b"", Kind.OMITTED))
+            if version in self._withheld:
+                self._shipment.keep(path, version)
+            text = "nothing of it is shipped, because its volume cannot be examined; deploy again once the service runs"
+            self.notes.append(Note(mount.shown, text, is_warning=True))
+        elif mount.policy is Policy.ASK:
+            effect = "replace all files that earlier releases have put"
+            doubt = "its volume cannot be examined for those that this checkout lacks"
+            self.changes.append(LocalChanges(mount.shown, effect, doubt, local.digest[:_FINGERPRINT_BYTES].hex()))
 
     def _report(
         self, mount: LocalMount, changes: Mapping[bytes, Action], standings: Collection[Standing], content: bytes
@@ -170,9 +183,20 @@ class Review:
         pieces: list[bytes] = []
         try:
             while not pieces or len(pieces[-1]) == archive.PIECE_BYTES:
-                pieces.append(self._session.try_fetch(app_backup_verbs.READ_FILE.query(version, len(pieces))))
-        except RemoteError:
+                pieces.append(self._read_piece(version, len(pieces)))
+        except RemoteError as error:
+            if error.code == Forbidden.code:
+                self._withheld.add(version)
             return None
         except (ClientTimeout, UnreachableError) as error:
             die(f"the live release's files could not be read: {error}; repeat the command", TIMED_OUT)
         return sync.unpack(archive.unpack(archive.join(pieces, version.partition("/")[2]))[0].data)
+
+    def _read_piece(self, version: str, number: int) -> bytes:
+        """A host of 0.11.0 gives pieces only as it does for a backup, and so only to administrators."""
+        try:
+            return self._session.try_fetch(file_verbs.READ_TREE.query(self._application, version, number))
+        except RemoteError as error:
+            if not is_unknown_verb(error):
+                raise
+        return self._session.try_fetch(app_backup_verbs.READ_FILE.query(version, number))

@@ -67,7 +67,7 @@ class Shipment:
         return with_lines(file, "files", partial(self._lines, file))
 
     def keep(self, path: Path, version: str) -> None:
-        """Name a stored version of a single file, instead of shipping the local one."""
+        """Name a stored version of a source, instead of shipping the local one."""
         self._kept[path] = version
 
     def revise(self, path: Path, tree: sync.Node) -> None:

@@ -16,6 +16,7 @@ from ..apps.project import ProjectError, scoped
 from ..files.local_changes import Policy
 from ..unitfile import files, parser, syntax
 from .context import Context, Unit
+from .source import Kind as DiskKind
 
 
 class MissingFileError(ProjectError):
@@ -64,8 +65,13 @@ class LocalMounts:
                 context.report.refuse((OPTION,), f"{choice.subject[:200]!r}: {obstacle}")
         return [mount for mount, _ in self._found.values()]
 
-    def is_live_file(self, path: str) -> bool:
-        """Whether the live release has a path as a single writable file."""
+    def is_absent_file(self, path: str, kind: DiskKind) -> bool:
+        """Whether this checkout lacks what the live release has as a single writable file.
+
+        In the place of a missing file, a local run of Docker leaves an empty folder.
+        """
+        if kind not in (DiskKind.MISSING, DiskKind.EMPTY_FOLDER):
+            return False
         return any(files.mount_of(value) == files.WRITABLE for _, _, value in self._live_lines(path))
 
     def repeat_live_file(self, unit: Unit, origin: str, path: str, target: str, is_read_only: bool) -> bool:

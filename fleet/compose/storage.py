@@ -95,7 +95,7 @@ class Storage:
     def _is_data(self, name: str, mount: Mount) -> bool:
         place = ("services", name, _ORIGIN)
         kind = self._context.kind(mount.source, place)
-        if kind is Kind.MISSING and self.local_mounts.is_live_file(mount.source):
+        if self.local_mounts.is_absent_file(mount.source, kind):
             return False
         if kind is not Kind.FOLDER:
             return kind is not Kind.FILE and not mount.read_only
@@ -231,7 +231,7 @@ class Storage:
         is_data = path in self._data
         if kind is Kind.SPECIAL:
             text.refuse(_ORIGIN, f"{shown} is a socket or a device of this computer, which the machines cannot reach")
-        elif kind is Kind.MISSING and self.local_mounts.is_live_file(path):
+        elif self.local_mounts.is_absent_file(path, kind):
             self._add_absent_file(unit, mount)
         elif kind is Kind.MISSING and looks_like_file(path, mount.target):
             self.local_mounts.lacks_file |= not mount.read_only

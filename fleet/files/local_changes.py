@@ -101,11 +101,6 @@ def live_leaves(released: Node | None, local: Node, reports: Sequence[Report] | 
     return {path: _omitted(path) for path in deleted} | live
 
 
-def assumed_leaves(local: Node) -> Leaves:
-    """Return what may be live if that is unknown: another version of each local file."""
-    return {path: _omitted(path) for path in leaves_of(local)}
-
-
 def select(local: Node, live: Leaves, standings: Mapping[bytes, Standing], policy: Policy) -> Selection:
     """Choose between the local and the live version of each path. ``standings`` has the paths of both."""
     own = leaves_of(local)

@@ -128,10 +128,6 @@ class FileArguments(Arguments, frozen=True):
     version: str
     number: int
 
-    def named_application(self) -> str:
-        """The owner of the file. Its operators could also read it by mounting it in one of their containers."""
-        return self.version.partition("/")[0]
-
 
 class LayerArguments(Arguments, frozen=True):
     """A piece of a blob of the image with this digest."""

@@ -77,6 +77,18 @@ class CompareHereArguments(Arguments, frozen=True):
     tree: bytes
 
 
+class TreeArguments(Arguments, frozen=True):
+    """A piece of a folder that the live release of an application has with ``mount=sync``."""
+
+    application: str
+    version: str
+    number: int
+
+    def named_application(self) -> str:
+        """The application in the arguments."""
+        return self.application
+
+
 class WrittenArguments(Arguments, frozen=True):
     """The digests of an application's single files with ``mount=rw``, by source."""
 
@@ -92,6 +104,7 @@ WRITTEN = Verb("file.written", WrittenArguments).answering(dict[str, list[Writte
 WRITTEN_HERE = Verb("host.file-written", WrittenArguments)
 COMPARE = Verb("file.compare", CompareArguments).answering(list[Report])
 COMPARE_HERE = Verb("host.file-compare", CompareHereArguments)
+READ_TREE = Verb("file.live-tree", TreeArguments).answering(bytes)
 OFFER = Verb("file.offer", OfferArguments).answering(list[int])
 PUT = Verb("file.put", PutArguments).answering(type(None))
 PLAN_SECRET = Verb("secret.plan-version", PinArguments).answering(str)

@@ -20,7 +20,10 @@ import msgspec
 import pytest
 
 from actors.operator.access import Forbidden
+from actors.operator.table import COMMANDS
 from fleet.files import layout, sync
+from fleet.unitfile import pins
+from kernel.errors import Missing
 from kernel.ports import VolumeError
 from kernel.sim import Faults, World
 from runners.containers import volume_sync
@@ -57,6 +60,8 @@ class Workstation:
         self.folder = yard.folder / "author/shop"
         self.volume = yard.folder / "volume"
         self.is_volume_readable = True
+        #: Further settings of the service.
+        self.settings: dict[str, Any] = {}
         self._monkeypatch = monkeypatch
         finish = SimVolumes.finish
 
@@ -84,7 +89,7 @@ class Workstation:
         self.deploy()
 
     def mount(self, mount: Any) -> None:
-        web = {"image": "x:1", "restart": "always", "network_mode": "none", "volumes": [mount]}
+        web = {"image": "x:1", "restart": "always", "network_mode": "none", "volumes": [mount]} | self.settings
         write(self.folder, {"compose.yaml": json.dumps({"services": {"web": web}})})
 
     def share_mount(self) -> None:
@@ -209,8 +214,69 @@ def test_an_operator_can_say_both(desk: Workstation) -> None:
     write(desk.folder, LOCAL_RUN)
     assert "pages/home" not in desk.deploy("--keep-live", "data")
     assert desk.live() == LIVE | {"users.json": "better"}
-    with pytest.raises(Forbidden, match="blog is not your application"):
-        desk.yard.relay("app.backup-file", {"version": f"blog/{'0' * 64}", "number": 0})
+
+
+def read_live(desk: Workstation, application: str = "shop") -> bytes:
+    (version,) = pins.sources(desk.yard.ask("app.deployed", {"name": "shop"})["texts"][UNIT]).values()
+    return bytes(desk.yard.relay("file.live-tree", {"application": application, "version": version, "number": 0}))
+
+
+def test_an_operator_reads_only_the_live_folders_of_its_own_application(desk: Workstation) -> None:
+    desk.begin(DATA)
+    desk.yard.act_as(role="operator", applications=["blog"])
+    with pytest.raises(Forbidden, match="shop is not your application"):
+        read_live(desk)
+    with pytest.raises(Missing):
+        read_live(desk, application="blog")
+
+
+def test_an_operator_reads_no_file_that_is_not_merged_into_a_volume(desk: Workstation) -> None:
+    desk.begin(DATA, mount="./data:/data:ro")
+    desk.yard.act_as(role="operator", applications=["shop"])
+    with pytest.raises(Missing):
+        read_live(desk)
+
+
+@pytest.mark.parametrize("is_volume_readable", [True, False])
+def test_an_operator_deploys_a_fresh_clone_without_reading_the_files_of_a_privileged_service(
+    desk: Workstation, is_volume_readable: bool
+) -> None:
+    desk.settings = {"privileged": True}
+    desk.begin(DATA | {"data/.keep": ""}, ignored="data/*\n!.keep")
+    write(desk.folder, {"data/later": "1"})
+    desk.accept()
+    desk.yard.act_as(role="operator", applications=["shop"])
+    with pytest.raises(Forbidden, match=f"only administrators can read the files of {UNIT}"):
+        read_live(desk)
+    desk.is_volume_readable = is_volume_readable
+    desk.clone()
+    desk.assert_unchanged()
+    write(desk.folder, LOCAL_RUN)
+    desk.refusal()
+    assert desk.live() == LIVE | {".keep": "", "later": "1"}
+
+
+def test_a_host_without_the_verb_for_live_folders_gives_them_to_an_administrator(
+    desk: Workstation, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    desk.begin(DATA)
+    monkeypatch.delitem(COMMANDS, "file.live-tree")
+    desk.clone()
+    assert "this checkout lacks" in desk.assert_unchanged()
+
+
+def test_a_volume_that_cannot_be_examined_loses_no_file_that_a_fresh_clone_lacks(desk: Workstation) -> None:
+    desk.begin({"data/main": "1"}, ignored="*.json")
+    write(desk.folder, {"data/users.json": "real"})
+    desk.accept()
+    desk.run(0, "remove", "shop")
+    desk.clone()
+    desk.is_volume_readable = False
+    key = key_in(desk.refusal())
+    assert "nothing of it is shipped" in desk.deploy("--keep-live", "./data")
+    assert desk.live() == {"main": "1", "users.json": "real"}
+    desk.deploy("--no-keep-live", "./data", "--accept", key)
+    assert desk.live() == {"main": "1"}
 
 
 def test_committed_edits_arrive_beside_the_data_that_a_fresh_clone_lacks(desk: Workstation) -> None:
@@ -355,6 +421,10 @@ def test_an_ignored_single_file_is_protected_and_may_be_absent(desk: Workstation
     desk.clone()
     assert "this checkout lacks the file" in desk.assert_unchanged()
     assert desk.live_file() == "better"
+    (desk.folder / name).mkdir()  # Docker does this in a local run.
+    assert "this checkout lacks the file" in desk.assert_unchanged()
+    write(desk.folder, {f"{name}/part": "1"})
+    assert "is imported into the new volume" in desk.deploy()
 
 
 def test_an_absent_private_key_keeps_its_lines(desk: Workstation) -> None:

@@ -81,7 +81,7 @@ OTHERS = set(
     """
     unit.reload unit.enter unit.exchange app.await-run app.attach app.exec app.cp app.forward file.written file.compare
     secret.plan-version image.show image.layers image.begin image.write image.copy image.volumes image.resolve
-    app.backup-file
+    file.live-tree
     app.check-updates app.plan-update app.check-data app.rehearsal-subjects app.observe app.rehearsal-obstacles
     """.split()
 )

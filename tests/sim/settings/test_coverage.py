@@ -187,7 +187,7 @@ VERBS = {
         app.plan-data-rollback app.plan-restore app.plan-takeover app.plan-update app.rehearsal-obstacles
         app.rehearsal-subjects cluster.backups cluster.plan-settings cluster.plan-takeover cluster.settings
         cluster.snapshot file.compare file.written image.layers image.resolve image.show image.unused image.volumes
-        machine.exposure machine.plan-retirement machine.volatile-paths
+        file.live-tree machine.exposure machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
         secret.users unit.newer-settings
         volume.backups volume.open-dump volume.open-files volume.path volume.plan-restore volume.read-dump

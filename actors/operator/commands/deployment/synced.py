@@ -6,19 +6,26 @@ from functools import partial
 
 import msgspec
 
+from fleet.apps.deployed import is_confined
 from fleet.apps.project import scoped
+from fleet.apps.records import APPS, AppRecord
+from fleet.files.records import piece_key
 from fleet.files.sync import Report
 from fleet.files.written import Written
+from fleet.unitfile import pins
 from fleet.volumes.usage import check_name
-from kernel.errors import BadRequest, Failed
+from kernel.errors import BadRequest, Failed, Missing
 from kernel.replicated import Stored
 
+from ....pace import Pace
+from ....secret_keys import readable_piece
+from ..._state.app_records import catch_up, contents
 from ..._state.host_paths import SEARCH_S
 from ..._state.volumes import known_volumes, with_volumes
 from ...access import Forbidden
 from ...call import Call
 from ...verbs import file as file_verbs
-from ...verbs.file import CompareArguments, CompareHereArguments, WrittenArguments
+from ...verbs.file import CompareArguments, CompareHereArguments, TreeArguments, WrittenArguments
 
 #: The most machines that are asked about one volume.
 MACHINES_MAX = 16
@@ -54,6 +61,30 @@ async def compare_here(call: Call, args: CompareHereArguments) -> bytes:
     replicated = call.host.ports.replicated
     mount = replicated.path(Stored(args.stored)) if args.stored and replicated is not None else ""
     return await with_volumes(call, lambda volumes: volumes.compare(args.volume, mount, args.tree, SEARCH_S))
+
+
+async def read_tree(call: Call, args: TreeArguments) -> bytes:
+    """Return a decrypted piece of a folder that the live release merges into a volume.
+
+    An operator gets it only if they may change and enter every unit that has it, and so can read its files anyway.
+    """
+    await catch_up(call, args.application)
+    record = call.fleet.find(AppRecord, APPS, args.application)
+    parts = contents(call.fleet, args.application, record.current).parts if record and record.current else {}
+    texts = {unit: part.content for unit, part in parts.items()}
+    pace = Pace(call.actor)
+    is_synced = False
+    for unit, text in texts.items():
+        if args.version in text and (source := pins.of_unit(text).files.get(args.version)):
+            if call.keeps_rights and not is_confined(args.application, unit, texts):
+                raise Forbidden(f"only administrators can read the files of {unit}")
+            is_synced = is_synced or source in pins.synced_sources(text)
+            await pace.spend(8 * len(text))
+    key = piece_key(args.version, args.number)
+    item = await call.read(lambda store: store.live.get(key)) if is_synced else None
+    if item is None:
+        raise Missing(f"the live release of {args.application} has no such piece of a folder with mount=sync")
+    return await readable_piece(call.actor, key, item.value)
 
 
 async def written(call: Call, args: WrittenArguments) -> dict[str, list[Written] | None]:
