@@ -128,6 +128,8 @@ class Storage:
         mount = replace(mount, target=posixpath.normpath(mount.target))
         volume = self._context.model.volumes.get(mount.source) if mount.type == "volume" else None
         if volume is not None and {"bind", "rbind"} & {*volume.driver_opts.get("o", "").split(",")}:
+            if "ro" in volume.driver_opts["o"].split(",") and source.is_since("0.12.0"):
+                mount = replace(mount, read_only=True)
             self._warn_of_lost_options(name, mount, volume)
             mount = replace(mount, type="bind", source=volume.driver_opts.get("device", ""))
         if mount.type == "volume" and not mount.source and self._is_kept(name, mount):

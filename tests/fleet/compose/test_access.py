@@ -65,7 +65,7 @@ def test_an_ignored_option_of_a_network_is_a_note_only_if_it_is_harmless(network
     ("web", "warning"),
     [
         ({"storage_opt": {"size": "1G"}}, "storage_opt: has no effect"),
-        ({"volumes": [volume("media")]}, "volumes: the option ro of the volume media"),
+        ({"volumes": [volume("media")]}, "volumes: the option noexec of the volume media"),
         (
             {"x-argosy": {"route": "a.test,port=80"}, "labels": {"traefik.http.routers.a.middlewares": "login"}},
             "labels: Traefik's middlewares",
@@ -73,8 +73,16 @@ def test_an_ignored_option_of_a_network_is_a_note_only_if_it_is_harmless(network
     ],
 )
 def test_other_ignored_restrictions_get_warnings(web: Any, warning: str) -> None:
-    media = {"driver_opts": {"type": "none", "o": "bind,ro", "device": "/srv/media"}}
+    media = {"driver_opts": {"type": "none", "o": "bind,noexec", "device": "/srv/media"}}
     assert f"warning: web: {warning}" in notes(project({"web": web}, volumes={"media": media}))
+
+
+@pytest.mark.parametrize(("options", "is_read_only"), [("bind,ro", True), ("bind", False)])
+def test_a_volume_that_binds_a_path_keeps_its_option_ro(options: str, is_read_only: bool) -> None:
+    media = {"driver_opts": {"type": "none", "o": options, "device": "/srv/media"}}
+    found = project({"web": {"volumes": [volume("media")]}}, volumes={"media": media})
+    (line,) = (line for line in lines(found) if line.startswith("Volume=/srv/media:"))
+    assert line.endswith(":ro") == is_read_only and "option ro" not in notes(found)
 
 
 def test_keys_keep_a_chosen_owner_in_folders_secrets_and_single_files() -> None:
