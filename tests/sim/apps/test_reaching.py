@@ -262,9 +262,9 @@ def test_a_forwarded_port_and_a_published_one_never_compete(shop):
     shop.enable_ingress()
     shop.write(web={"ports": ["8080:80"]})
     shop.run(0, "deploy", "--name", "first")
-    assert "first-web.service uses port 8080" in shop.run(1, "deploy", "--route", "web=tcp:8080")
+    assert "first-web.service uses port 8080" in shop.run(1, "deploy", "--name", "shop", "--route", "web=tcp:8080")
     shop.run(0, "deploy", "--name", "first", "--route", "web=tcp:8080")
-    assert "the route tcp:8080 uses it" in shop.run(1, "deploy")
+    assert "the route tcp:8080 uses it" in shop.run(1, "deploy", "--name", "shop")
     shop.run(0, "deploy", "--name", "first", "--no-route", "tcp:8080", "--no-block")
     shop.yard.wait(lambda: not stored(shop.yard, ROUTES))
     assert not shop.yard.ask("app.releases", {"name": "first"})[-1]["ended"], "the new container needs the port first"

@@ -110,10 +110,12 @@ def test_a_second_copy_of_the_same_data_needs_a_choice_and_each_advice_works(sho
     shop.data["m2"][copy] = b"later rows"
     shop.shell.ok("app", "remove", "shop")
     shop.folder = shop.folder.rename(shop.folder.with_name("store"))
-    assert f"was copied into {copy} earlier" in shop.refusal(option, "--adopt-from=m2")
+    assert f"was copied into {copy} earlier" in shop.refusal(option, "--adopt-from=m2", "--name=store")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Volumes, "all_operations", lambda _: [])  # as after a week
-        assert f"deploy with '--name shop', or mount a volume with 'name: {copy}'" in shop.refusal(option)
+        assert f"deploy with '--name shop', or mount a volume with 'name: {copy}'" in shop.refusal(
+            option, "--name=store"
+        )
 
     shop.deploy(option, "--name=shop")
     assert shop.volumes() == [copy] and shop.data["m2"][copy] == b"later rows"
@@ -125,5 +127,5 @@ def test_a_second_copy_of_the_same_data_needs_a_choice_and_each_advice_works(sho
     shop.shell.ok("app", "remove", "store")
 
     shop.write(db=mount)
-    shop.deploy(option, "--adopt-again")
+    shop.deploy(option, "--adopt-again", "--name=store")
     assert shop.data["m2"][copy.replace("shop", "store", 1)] == b"rows"
