@@ -17,7 +17,7 @@ from transport import tls
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from ..session import USAGE, ClientSession, die
+from ..session import USAGE, ClientSession, die, warn
 
 #: Seconds that a long poll waits for changes, and that any other request may take.
 POLL_S = 20.0
@@ -26,6 +26,8 @@ ANSWER_S = 10.0
 RETRY_S = 0.3
 #: etcd's error for a revision whose history is gone.
 _CLEARED = 401
+#: etcd's error for keys that the caller may not use.
+_REFUSED = 110
 
 
 class SourceError(Exception):
@@ -34,6 +36,27 @@ class SourceError(Exception):
     def __init__(self, text: str, is_final: bool = False) -> None:
         super().__init__(text)
         self.is_final = is_final
+
+
+class ClosedKeysError(SourceError):
+    """The store has refused keys to this caller. They may open later, so the request is retried."""
+
+
+class Refusals:
+    """Tells the user of a refusal, and does not repeat that for each retry."""
+
+    def __init__(self) -> None:
+        self._last = ""
+
+    def report(self, error: SourceError) -> None:
+        """Warn if an error is a new refusal."""
+        if isinstance(error, ClosedKeysError) and str(error) != self._last:
+            self._last = str(error)
+            warn(self._last)
+
+    def forget(self) -> None:
+        """Note that the keys were open, so that the next refusal is new."""
+        self._last = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,9 +149,10 @@ class HttpKeys:
             status, body, index = self._get(key, query, POLL_S)
         except TimeoutError:
             return revision - 1, []
-        if status == 400 and body.get("errorCode") == _CLEARED:
+        # A watch that ends after it has begun has the status 200, and an error or nothing in its body.
+        if body.get("errorCode") == _CLEARED:
             raise SourceError(f"changes from {revision} on were compacted; the store is at {index}", is_final=True)
-        if status != 200:
+        if "node" not in body:
             raise _refusal(status, body)
         node = body["node"]
         is_deleted = body["action"] in ("delete", "expire", "compareAndDelete")
@@ -137,6 +161,8 @@ class HttpKeys:
 
 
 def _refusal(status: int, body: dict[str, Any]) -> SourceError:
+    if body.get("errorCode") == _REFUSED:
+        return ClosedKeysError(body.get("cause") or body["message"])
     return SourceError(f"HTTP {status}: {body.get('cause') or body.get('message', '')}")
 
 

@@ -21,7 +21,8 @@ import jinja2.sandbox
 from kernel.atomic_file import AtomicFile
 
 from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die, warn
-from .keys import RETRY_S, KeySource, SourceError, keys_of
+from .keys import RETRY_S, ClosedKeysError, KeySource, Refusals, SourceError, keys_of
+from .separate_watches import SeparateWatches
 
 #: Seconds for which a revision below the last one seen is attributed to a host that is still replaying its log.
 OLDER_S_MAX = 10.0
@@ -38,6 +39,7 @@ class Renderer:
 
     def __init__(self, source: KeySource, template: Path, out: Path) -> None:
         self._source = source
+        self._separate_watches = SeparateWatches(source)
         self._out = out
         loader = jinja2.sandbox.SandboxedEnvironment(
             undefined=jinja2.StrictUndefined, keep_trailing_newline=True, autoescape=False
@@ -131,7 +133,10 @@ class Renderer:
         """Wait until one of the prefixes that the template asked for changes."""
         prefixes = sorted(self._values)
         common = os.path.commonpath(prefixes) if len(prefixes) > 1 else "".join(prefixes) or "/"
-        self._source.changes(common, True, self.revision + 1)
+        try:
+            self._source.changes(common, True, self.revision + 1)
+        except ClosedKeysError:  # The common prefix may include keys that the template does not read.
+            self._separate_watches.wait(prefixes, self.revision + 1)
 
 
 def _run(command: str) -> int:
@@ -151,6 +156,7 @@ def render(
     except RenderError as error:
         die(str(error), USAGE)
     deadline = time.monotonic() + session.timeout
+    refusals = Refusals()
     while True:
         try:
             try:
@@ -165,11 +171,15 @@ def render(
                     return FAILED
             if once:
                 return 0
+            refusals.forget()
             renderer.wait()
             if splay:
                 time.sleep(splay)
         except SourceError as error:
+            refusals.report(error)
             if once and time.monotonic() > deadline:
+                if isinstance(error, ClosedKeysError):
+                    return FAILED
                 die(f"the store did not answer: {error}", UNREACHABLE)
             time.sleep(RETRY_S)
         except KeyboardInterrupt:

@@ -7,7 +7,7 @@ import subprocess
 import time
 
 from ..session import FAILED, ClientSession, warn
-from .keys import RETRY_S, KeyChange, SourceError, keys_of
+from .keys import RETRY_S, KeyChange, Refusals, SourceError, keys_of
 
 
 def run(session: ClientSession, key: str, prefix: bool, revision: int, count: int, command: list[str]) -> int:
@@ -17,6 +17,7 @@ def run(session: ClientSession, key: str, prefix: bool, revision: int, count: in
     answer, no change is lost.
     """
     keys = keys_of(session)
+    refusals = Refusals()
     done = 0
     while True:
         try:
@@ -27,10 +28,12 @@ def run(session: ClientSession, key: str, prefix: bool, revision: int, count: in
             if error.is_final:
                 warn(str(error))
                 return FAILED
+            refusals.report(error)
             time.sleep(RETRY_S)
             continue
         except KeyboardInterrupt:
             return 0
+        refusals.forget()
         for change in changes:
             _run(command, change)
             done += 1

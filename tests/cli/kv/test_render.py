@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import stat
 import sys
+import threading
 from pathlib import Path
 
 import pytest
 
 from cli.kv import render as module
-from cli.kv.keys import KeyChange, SourceError
+from cli.kv.keys import ClosedKeysError, KeyChange, SourceError
 from cli.kv.render import Renderer, RenderError, render
 from cli.session import ClientSession
 
@@ -171,6 +172,32 @@ def test_waits_for_what_was_asked_for(keys: Keys, tmp_path: Path, out: Path) -> 
     two.update("", "")
     two.wait()
     assert keys.waited == [("/services/api", 11), ("/services", 11)]
+
+
+def test_each_prefix_is_watched_if_keys_between_them_are_closed(tmp_path: Path, out: Path) -> None:
+    """A change of one prefix ends the wait, and the watch of the other stays open."""
+    is_quiet_watched = threading.Event()
+    is_over = threading.Event()
+
+    class PartlyClosed(Keys):
+        def changes(self, key: str, prefix: bool, revision: int) -> tuple[int, list[KeyChange]]:
+            if key == "/":
+                raise ClosedKeysError("'/pay' is closed")
+            answer = super().changes(key, prefix, revision)
+            if key == "/db":
+                is_quiet_watched.set()
+                is_over.wait()
+            is_quiet_watched.wait()
+            return answer
+
+    keys = PartlyClosed()
+    renderer = _renderer(keys, tmp_path, out)
+    for revision in (10, 11):
+        keys.revision = revision
+        renderer.update("", "")
+        renderer.wait()
+    is_over.set()
+    assert sorted(keys.waited) == [("/db", 11), ("/s", 11), ("/s", 12)]
 
 
 @pytest.mark.parametrize(
