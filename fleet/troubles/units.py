@@ -169,13 +169,11 @@ def _in_words(result: str, detail: str) -> str:
     return RESULTS.get(result, result) + (f" ({detail})" if detail else "")
 
 
-def exited(copy: Copy, state: StateRecord) -> Trouble:
+def exited(copy: Copy, since: float, last_exit: str | None = None) -> Trouble:
     """A service that is no job has ended with success."""
     remedy = f"Set Restart=always, or Type=oneshot if it is meant to exit ({deploy_again(copy.app)}). To run it again"
-    found = _trouble(
-        copy, Kind.UNIT_FAILED, "has exited", state.last_exit or str(Exit()), remedy, _restart([copy.unit])
-    )
-    return replace(found, severity=Severity.WARNING, since=state.since)
+    found = _trouble(copy, Kind.UNIT_FAILED, "has exited", last_exit or str(Exit()), remedy, _restart([copy.unit]))
+    return replace(found, severity=Severity.WARNING, since=since)
 
 
 def misses_data(copy: Copy, host_name: str) -> Trouble:

@@ -98,7 +98,9 @@ def everything() -> Iterator[Any]:
     yield machines.memory_low("id", "m1", used=95, total=100, services={"shop-db.service": 90})
     yield units.of_state(COPY, replace(FAILED, active="active", health="failing"), NOW)
     yield units.of_state(COPY, replace(FAILED, active="activating", problem="no secret"), NOW + units.STUCK_S)
-    yield from (units.shared(units.exited(COPY, FAILED), [COPY.unit], count) for count in (2, 1000))
+    yield from (
+        units.shared(units.exited(COPY, FAILED.since, FAILED.last_exit), [COPY.unit], count) for count in (2, 1000)
+    )
     yield from (units.unplaced(COPY), units.unplaced(COPY, "/var/lib/db"), units.unplaced(Copy("a.service", "")))
     yield units.of_backup(COPY, "WithVolumes=db", FAILED)
     for is_set_aside in (False, True):

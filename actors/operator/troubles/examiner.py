@@ -47,7 +47,7 @@ from fleet.volumes import old_copies
 
 from ...stored_units import template_of
 from .._state.app_records import rehearsals_of
-from .._state.units import is_timer
+from .._state.units import finished_run, is_timer
 from ..completion import Completion
 from ..conditions import PROBLEMS_MAX, MachineCondition, reach_of
 from ..fleet_mirror import FleetMirror
@@ -162,7 +162,8 @@ class Examiner:
         elif state.run_id != record.run_id:
             found = None
         elif (state.is_over and state.active != "failed") or self._completion.has_ended_elsewhere(unit, record, state):
-            found = None if self._completion.is_completed(unit, record, state) else units.exited(copy, state)
+            is_completed = self._completion.is_completed(unit, record, state)
+            found = None if is_completed else units.exited(copy, state.since, state.last_exit)
         else:
             found = units.of_state(copy, state, now)
         until = units.changes_at(state, now)
@@ -204,6 +205,8 @@ class Examiner:
             keep(self.expected, machine, unit, True)
         if any(map(fleet.is_alive, placed_on)):
             return _FINE
+        if (end := finished_run(fleet, unit, record)) is not None:  # It has done its work, so it needs no machine.
+            return Verdict([units.exited(self.copy(unit), end.at)])
         if placed_on and (reach := reach_of(fleet, placed_on[0])).heard_by:
             return Verdict([units.behind_broken_link(self.copy(unit, placed_on[0]), reach)])
         volume = _first_volume(unit, record) if placed_on else ""

@@ -129,6 +129,14 @@ def test_one_that_has_filled_a_volume_for_another_runs_again_only_if_that_is_giv
     assert sorted(shop.started) == (["seed", "web"] if is_given_up else ["web"])
 
 
+@pytest.mark.parametrize(("has_finished", "kind"), [(True, "unit-failed"), (False, "unit-unplaced")])
+def test_only_an_unfinished_one_is_missed_while_its_volume_is_lost(shop: Seeded, has_finished: bool, kind: str) -> None:
+    start = shop.finish_seed if has_finished else shop.start_seed
+    cut_power(shop, start(volumes=[volume("data", "/log")]))
+    shop.world.run(90)
+    assert [found for found in shop.troubles() if found.startswith("unit-")] == [kind]
+
+
 def test_one_that_has_failed_runs_again(shop: Seeded) -> None:
     home = shop.start_seed()
     shop.stage.end("shop-seed")
