@@ -29,7 +29,7 @@ services:
       interval: 5s
       start_period: 5m
 
-  # Its data is in the volume that the image declares.
+  # Its queue is in the volume that the image declares, shop.redis_1_data.  To fail over, that must be replicated too.
   redis:
     image: redis:7
     restart: unless-stopped

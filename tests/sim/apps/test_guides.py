@@ -13,6 +13,9 @@ from typing import Any
 import pytest
 import yaml
 
+from actors.images.pins import Named
+from actors.operator.verbs.image import Declared
+from cli.session import ClientSession
 from fleet.images.port import LocalImage
 from kernel.backups import Snapshot
 from kernel.sim import Faults, World
@@ -26,6 +29,8 @@ from ..storage.servers import SimCeph
 from .shop import exit_with
 
 THIS_FILE = str(Path(__file__).relative_to(ROOT))
+#: The reason of a "yes" is left out, because simulated machines measure no memory.
+VERDICT = re.compile(r"Survives the loss of any one machine: (?:yes|no .*)")
 #: Each guide continues where the previous one has ended.
 GUIDES = (
     "docs/guides/everyday.md",
@@ -52,6 +57,13 @@ def copy_shop(folder: Path) -> None:
         service["network_mode"] = "none"
     del project["services"]["nginx"]["x-argosy"]  # its route
     file.write_text(yaml.safe_dump(project))
+
+
+def find_declared_volumes(
+    session: ClientSession, application: str, units: list[Named], user: object = None
+) -> Declared:
+    """Answer as the real images do. Only that of Redis declares a volume at which the example mounts nothing."""
+    return Declared(["/data"] if "redis" in units[0].image else [])
 
 
 def equip(yard: Yard) -> None:
@@ -82,6 +94,7 @@ def shell(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
 
     monkeypatch.setattr(SimHandle, "run", run_migration)
     monkeypatch.setattr(SimEngine, "find", lambda _, image: LocalImage(f"sha256:{'a' * 64}"))
+    monkeypatch.setattr("cli.images.volumes._ask", find_declared_volumes)
     with World(1, Faults()) as world:
         yard = Yard(world, tmp_path)
         equip(yard)
@@ -118,8 +131,11 @@ def delete_kept_data(shell: Shell) -> None:
 
 def test_the_guides_work_with_the_shop(shell: Shell) -> None:
     for guide in GUIDES:
+        text = (ROOT / guide).read_text()
         for command in own_commands(ROOT / guide):
-            run(shell, command)
+            output = run(shell, command)
+            if VERDICT.search(text):
+                assert set(VERDICT.findall(output)) <= set(VERDICT.findall(text)), guide
         delete_kept_data(shell)  # It would keep the next guide from moving a volume.
     assert shell.ask("app.status", {"name": "shop"})["state"] == "running"
 
