@@ -5,6 +5,9 @@
 
 from __future__ import annotations
 
+# These are slow to import, and needed only after a host has refused a question.
+__lazy_modules__ = ["actors.operator.access", "actors.operator.verbs"]
+
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from shlex import quote
