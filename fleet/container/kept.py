@@ -17,6 +17,8 @@ from ..service_types import UNHEALTHY, Exit
 from ..unitfile.secrets import is_login
 from ..unitfile.spec import UnitSpec
 
+#: The beginning of the note in a unit's log that gives the reason for a new container.
+REPLACED = "the container is replaced with a new one, because"
 #: The failed starts in a row after which a container is replaced. Fewer are common while a database is starting.
 FAILED_STARTS_MAX = 5
 #: The seconds within which an error counts as a failed start.

@@ -17,7 +17,7 @@ from typing import Any
 from fleet.causes import Cause
 from fleet.container.arguments import ContainerRun
 from fleet.container.host_names import HostName, Naming, is_generated
-from fleet.container.kept import Kept
+from fleet.container.kept import REPLACED, Kept
 from fleet.records._sides import other_side, unit_of
 from fleet.service import Exit
 from fleet.sessions import Attach, Channel, Connect, Copy, Execute, Observe
@@ -244,7 +244,7 @@ class ContainerHandle(Handle):
             self._kept.forget()
             self._spawn(self._discard(known.id))
             if reason:
-                self._write(f"the container is replaced with a new one, because {reason}")
+                self._write(f"{REPLACED} {reason}")
 
     async def _discard(self, container: str) -> None:
         with suppress(EngineUnavailable, Refused):  # The next start or the next handle removes it.

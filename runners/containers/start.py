@@ -174,7 +174,7 @@ class ContainerStart:
         if self._seal is not None:
             await self._seal.remove()
         with suppress(OSError):  # A full disk does not stop the unit.
-            write_note(self._context.folder(self._unit), f"the container is replaced with a new one, because {reason}")
+            write_note(self._context.folder(self._unit), f"{kept.REPLACED} {reason}")
         return None
 
     def _why_not_kept(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fleet.apps.failure_logs import FAILURE_LOGS, FailureLog
 from fleet.apps.records import LogSpan, Release
+from fleet.container.kept import REPLACED
 from fleet.records import key_of
 
 from ..._state.clones import log_horizon
@@ -14,6 +15,14 @@ from ..unit._logs import show_logs
 
 
 async def read_failure_log(call: Call, name: str, release: Release, lines: int) -> list[LogStream]:
+    """Return the lines without the note about a new container, which follows from a crash loop and explains none."""
+    streams = await _all_lines(call, name, release, lines)
+    for stream in streams:
+        stream.lines = [line for line in stream.lines if not line.text.startswith(f"argosy: {REPLACED}")]
+    return streams
+
+
+async def _all_lines(call: Call, name: str, release: Release, lines: int) -> list[LogStream]:
     """Return the stored copy if there is one, and otherwise what the machines still have."""
     item = await call.read(lambda store: store.live.get(key_of(FAILURE_LOGS, name)), linearizable=False)
     kept = FailureLog.load(item.value) if item is not None else None
