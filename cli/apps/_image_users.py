@@ -20,7 +20,7 @@ def image_uids(
 ) -> dict[str, int]:
     """Return the id of the image's own user by service, as far as it is known.  ``sources``: see ``fix_images``."""
     services = {use.service for use in project.unset if use.key == USER}
-    if not services or read_deployed(session, project.name) is None:
+    if read_deployed(session, project.name) is None:
         return {}
     found = {}
     for file in files:

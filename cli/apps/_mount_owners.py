@@ -53,8 +53,6 @@ class Owned(NamedTuple):
 
 def set_owners(session: ClientSession, project: Project, files: list[UnitFile], sources: Mapping[str, str]) -> Owned:
     """Choose the owners of a project's writable paths.  ``sources``: see ``fix_images``."""
-    if not project.writable_paths:
-        return Owned(files, {}, [])
     chooser = _Chooser(session, project, files, sources)
     for path in project.writable_paths:
         if path.kind == "file":

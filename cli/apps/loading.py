@@ -6,6 +6,9 @@ images, files and secrets, so that those files alone define the release, and upl
 
 from __future__ import annotations
 
+# Most projects have no writable mounts of their own files, and no empty `user`.
+__lazy_modules__ = ["cli.apps._image_users", "cli.apps._mount_owners", "cli.apps.local_files"]
+
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -46,7 +49,7 @@ from .consent import Consent
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .deployed import lost_isolation, networks_to_join, read_deployed, read_waiting
 from .folder import Units, read_folder, units_of
-from .local_files import Review
+from .local_files import review
 
 #: A note that every Compose project gets, about a difference from Docker Compose.
 _VARIABLES = Note("", "containers also get INVOCATION_ID and variables named ARGOSY_*")
@@ -232,7 +235,7 @@ def prepare_release(
     consent = consent or Consent()
     commit = None if dry_run else commit_of(Path(project.directory))  # The tree may change during a build.
     shipment = Shipment(project.name)
-    review = Review(session, project, shipment)
+    local_changes, local_notes = review(session, project, shipment) if project.local_mounts else ((), [])
     files, handovers, uids, data_notes = _with_images(
         session, project, shipment.read(units.files), dry_run=dry_run and not pushes, pull=pull
     )
@@ -240,7 +243,7 @@ def prepare_release(
     # The notes about edits are left out of this, because they are news even if they read as before.
     lasting = [*project.notes, *data_notes, *(Note("", "", topic=volume) for volume in imports)]
     synced = edits.by_volume(files, shipment.synced)
-    data_notes += review.notes
+    data_notes += local_notes
     data_notes += edits.notes(session, project.name, synced)
     data_notes += edits.written_notes(session, project.name, files)
     secret_values = {scoped(project.name, name): value for name, value in project.secrets.items()}
@@ -266,7 +269,7 @@ def prepare_release(
                 commit, digests_of(lasting), project.invocation, unset=unset_use.to_record(project.unset)
             ),
             evidence=Evidence(
-                local_changes=tuple(review.changes),
+                local_changes=local_changes,
                 unset=project.unset,
                 image_uids=uids,
                 private_values=private_values if is_plan else {},
@@ -277,7 +280,7 @@ def prepare_release(
         )
 
     # Without secrets, data to copy or something to decide, nothing has to wait for a trial plan.
-    if not (dry_run or consent.asks or review.changes or secret_values or imports or search.project or search.paths):
+    if not (dry_run or consent.asks or local_changes or secret_values or imports or search.project or search.paths):
         return release(is_plan=False), data_notes
     planned = release(is_plan=True)
     data = DataPlan() if dry_run else session.fetch(app_verbs.PLAN.query_of(planned))
@@ -321,9 +324,13 @@ def _with_images(
         data_notes: list[Note] = []
         if not is_first:
             files, data_notes = keep_volumes(session, files, project.name, sources)
-        files, handovers, owner_notes = set_owners(session, project, files, sources)
-        uids = image_uids(session, project, files, sources)
-    return _WithImages(files, handovers, uids, data_notes + owner_notes)
+        handovers: dict[str, Handover] = {}
+        if project.writable_paths:
+            files, handovers, owner_notes = set_owners(session, project, files, sources)
+            data_notes += owner_notes
+        has_empty_user = any(use.key == unset_use.USER for use in project.unset)
+        uids = image_uids(session, project, files, sources) if has_empty_user else {}
+    return _WithImages(files, handovers, uids, data_notes)
 
 
 def notes(project: Project) -> list[str]:

@@ -16,7 +16,8 @@ from actors.operator.access import Forbidden
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import app_backup as app_backup_verbs
 from actors.operator.verbs import file as file_verbs
-from fleet.apps.local_mounts import OPTION, LocalChanges, LocalMount
+from fleet.apps.harms.evidence import LocalChanges
+from fleet.apps.local_mounts import OPTION, LocalMount
 from fleet.apps.project import Note, Project
 from fleet.files import archive, local_changes, sync
 from fleet.files.local_changes import Action, Policy, Standing
@@ -40,8 +41,17 @@ _DOUBTS = {
 }
 
 
-class Review:
-    """Revises a shipment before its unit files are read. Exits if a mount cannot be read."""
+def review(session: ClientSession, project: Project, shipment: Shipment) -> tuple[tuple[LocalChanges, ...], list[Note]]:
+    """Revise a shipment before its unit files are read, and return the changes that need a decision, and notes.
+
+    Exit if a mount cannot be read.
+    """
+    done = _Review(session, project, shipment)
+    return tuple(done.changes), done.notes
+
+
+class _Review:
+    """Compares each writable mount with the live release."""
 
     def __init__(self, session: ClientSession, project: Project, shipment: Shipment) -> None:
         #: The changes that the shipment has, and that the user has yet to accept.
@@ -53,7 +63,7 @@ class Review:
         #: The live versions that this caller may not read, because only administrators may change their units.
         self._withheld: set[str] = set()
         self._git = Repositories(Path(project.directory))
-        deployed = read_deployed(session, project.name) if project.local_mounts else None
+        deployed = read_deployed(session, project.name)
         texts = deployed.texts if deployed is not None else {}
         # A service whose profile is off may have older versions than the others, so it comes last.
         self._live_texts = [texts[unit] for unit in sorted(texts, key=lambda unit: unit in project.kept)]

@@ -95,8 +95,8 @@ def _broken_in_deployment(work: Deployment) -> str:
     """Describe an invariant of ``Deployment`` that is broken, or return an empty string."""
     if work.phase is Phase.FETCHING and any(one.stage is not Stage.PLACED for one in work.progress.values()):
         return "a part has begun before the release was prepared"
-    if work.phase in (Phase.ROLLING, Phase.PRUNING) and (work.backup or work.snapshots or work.restores):
-        return "the release has gone ahead before its backup, snapshots and restores"
+    if work.phase in (Phase.ROLLING, Phase.PRUNING) and (work.snapshots or work.restores or work.backup):
+        return "the release has gone ahead before its snapshots and restores, or its backup"
     if work.phase is Phase.PRUNING and any(_stage(work, name) is not Stage.DONE for name in work.waits):
         return "the release is live before all its parts are done"
     return ""

@@ -26,18 +26,6 @@ class LocalMount(Struct, frozen=True):
     policy: Policy
 
 
-class LocalChanges(Struct, frozen=True):
-    """The changes of a release in one mount that need a decision."""
-
-    mount: str
-    #: What they do, such as ``replace users.json``.
-    effect: str
-    #: Why they may be data, such as ``Git ignores them``.
-    doubt: str
-    #: A digest of the changes and their content, so that accepting them accepts no others.
-    fingerprint: str
-
-
 def keep_live(mount: str) -> Choice:
     """Return the choice to keep the live files of a mount, however its path is spelled."""
     return Choice(Kind.LIVE_FILES, posixpath.normpath(mount))
