@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+# A deployment uses this module too, but checks no destinations.
+__lazy_modules__ = ["cli.doctor.destinations"]
+
 from collections.abc import Iterator, Sequence
 
 from msgspec import to_builtins
