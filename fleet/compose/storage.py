@@ -26,6 +26,7 @@ from .context import Context, Unit
 from .local_mounts import LocalMounts
 from .model import EXTENSION, BindOptions, Mount, Volume, VolumeExtension
 from .passwords import Passwords
+from .private_variables import PrivateVariables
 from .source import Kind
 
 _ORIGIN = "volumes"
@@ -49,8 +50,9 @@ class Needs:
 class Storage:
     """Translates the mounts of all services; the fate of a folder depends on all that mount it."""
 
-    def __init__(self, context: Context, passwords: Passwords) -> None:
+    def __init__(self, context: Context, passwords: Passwords, private: PrivateVariables) -> None:
         self._context = context
+        self._private = private
         self._passwords = passwords
         self.local_mounts = LocalMounts(context)
         self._named: dict[str, str] = {}  # by volume, what it was made for
@@ -167,11 +169,11 @@ class Storage:
     def _declared_on_loss(self, unit: Unit) -> str:
         """Return a service's own rule for the loss of its volumes, if it has one.
 
-        A variable that asks a known cache to keep its data counts as one, because the cluster may not see its value.
+        A private variable that asks a known cache to keep its data counts as one, because the cluster cannot see it.
         """
         service = unit.service
-        values = filter(None, service.environment.values())
-        keeps_data = self._context.source.is_since("0.12.0") and of_images.is_lasting_store(service.image, values)
+        values = (value for name, value in service.environment.items() if value and self._private.has(unit.name, name))
+        keeps_data = of_images.is_lasting_store(service.image, values)
         return service.extension.on_volume_loss or ("wait" if keeps_data else "")
 
     def translate(self, unit: Unit) -> None:

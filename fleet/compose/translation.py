@@ -69,7 +69,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     offered_routes = adoption.translate(context)
     routing.translate(context)
     networks = Networks(context)
-    storage = Storage(context, passwords)
+    storage = Storage(context, passwords, private)
     awaited = _depended_on(context, HEALTHY)
     for unit in context.units.values():
         hider = process.Hider(context, unit, passwords, private)

@@ -158,7 +158,11 @@ def test_the_plan_knows_the_volumes_of_built_and_pushed_images(site: Site) -> No
     for replica in ("web@1", "web@2"):
         own.read(replica, f"touch /uploads/{replica} /notes/{replica} /tmp/{replica}")
     site.ok("unit", "restart", "own-web@2")
-    assert own.read("web@2", "find /uploads /notes /tmp -type f").split() == ["/uploads/web@2", "/notes/web@2"]
+    files = "find /uploads /notes /tmp -type f"
+    assert own.read("web@2", files).split() == ["/uploads/web@2", "/notes/web@2", "/tmp/web@2"]
+    site.ok("--timeout=150", "unit", "unload", "own-web@2")
+    site.ok("--timeout=150", "unit", "start", "own-web@2")
+    assert own.read("web@2", files).split() == ["/uploads/web@2", "/notes/web@2"], "a new container has a new /tmp"
     site.ok("--timeout=150", "app", "remove", "own", "--volumes")
 
 
