@@ -284,11 +284,11 @@ def test_compose_ends_with_the_client(number: int, endless: Path) -> None:
         await_end_of(endless)
 
 
-@pytest.mark.parametrize("read", [read_compose, compose.heading_in])
-def test_a_list_that_is_nested_too_deeply_is_an_error(read, plain: Path) -> None:
+def test_a_list_that_is_nested_too_deeply_is_an_error_but_leaves_the_name_readable(plain: Path) -> None:
     (plain / "compose.yaml").write_text(f"{{x-a: {'[' * 1000}{']' * 1000}, services: {{web: {{image: web:1}}}}}}")
     with pytest.raises(ProjectError, match="nested too deeply"):
-        read(plain)
+        read_compose(plain)
+    assert compose.heading_in(plain).name == plain.name.replace("_", "-")
 
 
 def test_every_key_of_the_specification_is_known(program: Path) -> None:
