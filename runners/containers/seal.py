@@ -17,6 +17,7 @@ import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
+from http import HTTPStatus
 from typing import cast
 
 from fleet.container.arguments import Networking
@@ -74,11 +75,18 @@ class UnitSeal:
         return holder
 
     async def start_again(self, holder: str, wanted: Networking) -> None:
-        """Start the holder of a kept container, which the engine lets join no other, and prepare its namespace."""
+        """Start the holder of a kept container, which the engine lets join no other, and prepare its namespace.
+
+        Raise :class:`Refused` if the holder cannot run again, so that both containers are replaced.
+        """
         self.may_exist = True
         await self.stop()
+        if _HAS_TICKET not in (await self._call(partial(self._engine.inspect, holder))).labels:
+            raise Refused("the holder of its network can start only once", HTTPStatus.CONFLICT)
         async with self._with_ticket():
             await self._start(holder, wanted)
+        if not (await self._call(partial(self._engine.inspect, holder))).pid:
+            raise Refused("the holder of its network has exited", HTTPStatus.CONFLICT)
         await self._prepare(holder, wanted)
 
     @asynccontextmanager
