@@ -22,7 +22,7 @@ def test_only_a_terminal_with_a_keyboard_is_asked(tmp_path: Path) -> None:
         (folder / "worker.service").write_text(f"[Service]\nExecStart=/bin/sleep 1000\n[X-Argosy]\n{STAYS}\n")
         cluster.ok("app", "deploy", str(folder), "--name", "production")
         command = [argosy_command(), "--context", str(cluster.context), "app", "deploy", str(folder), "--no-block"]
-        for has_keyboard, status, applications in ((True, 1, {"production"}), (False, 0, {"billing", "production"})):
+        for has_keyboard in (True, False):
             screen, terminal = pty.openpty()
             os.write(screen, b"\n")
             done = subprocess.run(
@@ -37,6 +37,7 @@ def test_only_a_terminal_with_a_keyboard_is_asked(tmp_path: Path) -> None:
             )
             os.close(terminal)
             os.close(screen)
-            assert done.returncode == status and "this project was deployed as production" in done.stderr, done.stderr
+            assert done.returncode == 1 and "this project was deployed as production" in done.stderr, done.stderr
             assert ("[y/N]" in done.stderr) == has_keyboard
-            assert {row["app"] for row in cluster.ask("app.list")} == applications
+            assert ("a script must choose with --name" in done.stderr) != has_keyboard
+            assert {row["app"] for row in cluster.ask("app.list")} == {"production"}

@@ -53,8 +53,9 @@ def test_the_host_refuses_a_slash_in_a_name(shell: Shell, verb: str) -> None:
 @pytest.mark.parametrize("verb", ["scale", "rollback", "rollout", "cat", "status", "reload"])
 def test_the_host_does_not_take_an_instance_for_a_path(shell: Shell, verb: str) -> None:
     for name in ("n@/srv/web", "n@/srv/web.service", "srv/web"):
+        arguments = {"scale": {"unit": name, "count": 0}, "reload": {"units": [name]}}.get(verb, {"unit": name})
         with pytest.raises(BadRequest, match="unknown unit"):
-            shell.ask(f"unit.{verb}", {"unit": name, "units": [name], "count": 0})
+            shell.ask(f"unit.{verb}", arguments)
 
 
 def test_the_host_understands_the_paths_that_programs_send(shell: Shell) -> None:
