@@ -250,6 +250,8 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     ready_at: float = 0.0  # when it became ready, if that was after ``since``
     is_unproven: bool = False  # its start may change data, and it has never been ready
     is_at_work: bool = False  # such a start has worked on data within its deadline; see ``fleet/container/_work.py``
+    #: When ``is_at_work`` last ended in this run, or 0.
+    work_ended: float = 0.0
     #: It does something, although perhaps nothing useful.
     shows_life: bool = False
     #: It may be waiting for a lock. Only a start at work states this.
