@@ -14,6 +14,7 @@ from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor
 from fnmatch import fnmatch
 from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 
 from .outcomes import Judge
@@ -57,7 +58,7 @@ def main() -> None:
             groups[case.operation.name, case.site.name, case.layout, case.condition.route_options].append(name)
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
-    with ProcessPoolExecutor() as pool:
+    with ProcessPoolExecutor(mp_context=get_context("fork")) as pool:  # No other method can import this module.
         failures = sum(pool.map(partial(_run_group, arguments=arguments), groups.values()))
     print(f"{sum(map(len, groups.values())) - failures} passed, {failures} failed")
     raise SystemExit(bool(failures))
