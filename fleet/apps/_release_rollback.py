@@ -14,7 +14,7 @@ from ..records.rollouts import failure_in
 from . import _predecessors, _second_try, _setup_jobs, readiness, relapses, synced, wording
 from ._release_turn import Step, Turn
 from .parts import Seen, is_starting_at_work
-from .records import ROLLBACK_STOPPED, Part, Stage
+from .records import ROLLBACK_STOPPED, Stage
 from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits
 from .release_history import unreturned
 
@@ -44,6 +44,7 @@ class RollbackTurn(Turn):
         remaining = [name for name in remaining if name not in stuck and name not in kept]
         replacing = [name for name in waits if self._facts.seen[name].is_replacing]
         awaited = {first for name in (*remaining, *replacing) for first in waits.get(name, ())}
+        awaits_migration = not self._deployment.is_canceled and self._is_migrating()
         # Parts that take storage back come first, or else a giver whose rollout was halted would begin another one.
         for name in sorted(remaining, key=lambda name: name not in self._givers):
             seen = self._facts.seen[name]
@@ -51,8 +52,8 @@ class RollbackTurn(Turn):
             is_job = part is not None and part.is_job
             if is_job and not self._deployment.is_canceled and any(run.is_starting for run in seen.runs.values()):
                 continue  # A running job, such as a migration, is not interrupted.
-            if part is not None and not self._deployment.is_canceled and self._is_migrating(part, seen):
-                continue
+            if awaits_migration and not self._has_failed_alone(seen):
+                continue  # The migration may need it, and its old version must not meet half of the new schema.
             is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
             if is_due and self._acquire_storage(name):
                 self._note_cut_start(name, seen)
@@ -107,15 +108,24 @@ class RollbackTurn(Turn):
         former = _predecessors.predecessor(name, self._facts.new, self._facts.old) or name
         if former not in old:
             return False
-        calm = calm_since(self._possible_causes(name), 0.0)
+        calm = calm_since(self._excuses.possible_causes(name), 0.0)
         runs = self._facts.seen[former].runs.values()
         return any(_second_try.has_exited_again(run, old[former].hash, calm) for run in runs)
 
-    def _is_migrating(self, part: Part, seen: Seen) -> bool:
-        """Return whether a part's new version is at work. The unit whose exits have failed the release is not."""
+    def _is_migrating(self) -> bool:
+        """Return whether a part's new version is at work, unless that is why the release has failed."""
+        changed = (
+            (part, self._facts.seen[name]) for name, part in self._facts.new.parts.items() if name in self._progress
+        )
+        return any(is_starting_at_work(part, seen) and not self._has_failed_alone(seen) for part, seen in changed)
+
+    def _has_failed_alone(self, seen: Seen) -> bool:
+        """Return whether a part has the unit whose exits have failed the release, and no other that is at work."""
         culprit = seen.runs.get(self._release.culprit)
-        has_crashed = culprit is not None and bool(culprit.state.crashes)
-        return is_starting_at_work(part, seen) and not has_crashed
+        others = (run for run in seen.runs.values() if run is not culprit)
+        if culprit is None or any(run.state.is_at_work for run in others):
+            return False
+        return bool(culprit.state.crashes) or not culprit.state.is_at_work
 
     def _note_cut_start(self, name: str, seen: Seen) -> None:
         """Record that the new version of a part is stopped before its first start has ended."""

@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
 from msgspec.structs import replace
 
-from .._graph import reachable
 from ..causes import Cause
-from ..deploy._replacement import HELD_EXITS
-from ..deploy.census import Target
 from ..deploy.health import Run
 from ..records import Desired, VolumeOperation
-from ..records.units import Served
 from ..scheduling.start_order import Instance
 from . import _predecessors, handover, readiness
+from ._excuses import Excuses
 from .parts import Seen
 from .records import AppRecord, Contents, Phase, Progress, Release, Stage
 from .release_edits import Delete, Edit, Halt, Put, Roll, Supersede, stop_edits
@@ -196,20 +193,9 @@ class Turn:
         """Return the collected edits as the last step, which ends the deployment."""
         return Step(finish(self._record, self._now), self._edits)
 
-    def _possible_causes(self, name: str) -> Iterator[Target]:
-        """Yield the units that a part may be unable to start without. Its clients and workers are not among them.
-
-        Nor is a changed part that keeps crashing too, or the two would excuse each other.
-        """
-        parts = self._facts.new.parts
-        for other, part in parts.items():
-            is_worker = self._deployment.replaces.get(other) == Served()
-            if other == name or part.is_job or is_worker or name in reachable(other, lambda one: parts[one].after):
-                continue
-            for unit, run in self._facts.seen[other].runs.items():
-                is_failing_too = other in self._release.changes and len(run.state.crashes) >= HELD_EXITS
-                if run.is_launched and not is_failing_too and (run.state.may_listen or unit in self._facts.held):
-                    yield run.state
+    @cached_property
+    def _excuses(self) -> Excuses:
+        return Excuses(self._record, self._facts.new, self._facts.seen, self._facts.held, self._now)
 
     # -- storage that passes from one part to another ---------------------------------------------
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from .._graph import reachable
 from ..deploy.health import Run
+from ..deploy.migrations import Migrations
 from ..files.layout import synced_versions
 from ..records import RolloutRecord
 from ..scheduling.dependencies import Graph, started_after
@@ -73,6 +74,12 @@ class Seen:
     def is_up(self, unit: str) -> bool:
         """Return whether a unit has been started, and is healthy or has completed."""
         return unit in self.runs and self.runs[unit].is_launched and self.runs[unit].state.well
+
+
+def migrations_in(seen: Mapping[str, Seen]) -> Migrations:
+    """Return the migrations of an application, given the state of its parts."""
+    runs = (pair for part in seen.values() for pair in (*part.runs.items(), *part.beside.items()))
+    return Migrations((unit, run.state) for unit, run in runs)
 
 
 def is_starting_at_work(part: Part, seen: Seen) -> bool:

@@ -545,7 +545,8 @@ class _Turn(RollbackTurn):
             is_update = self._release.changes[name] is Change.UPDATE or name in self._deployment.replaces
             terms = self._terms(name, unit, RESTARTS_MAX if is_update else FIRST_RESTARTS_MAX)
             if progress.stage is not Stage.DONE and not (part.is_job and run.is_starting):
-                terms = replace_field(terms, since=progress.since, deadline=part.policy.deadline)
+                since = max(progress.since, self._excuses.migrations.quiet_since(unit))
+                terms = replace_field(terms, since=since, deadline=part.policy.deadline)
             if self._judge(unit, run, terms) is not Evidence.WORKS and not part.is_job:
                 is_settled = False
         if progress.stage is not Stage.DONE and is_up:
@@ -595,7 +596,10 @@ class _Turn(RollbackTurn):
         monitor_s = parts[name].policy.monitor
         if name not in self._deployment.replaces or (run is not None and run.is_recycling and run.restarts):
             monitor_s = settling_time(run is not None and run.is_checked, monitor_s)
-        terms = Replacement(self._now, monitor_s, math.inf, awaits_work=True, restarts_max=restarts_max)
+        counts_from = self._excuses.counts_from(name, unit) if run is not None and run.restarts else 0.0
+        terms = Replacement(
+            self._now, monitor_s, math.inf, awaits_work=True, restarts_max=restarts_max, counts_from=counts_from
+        )
         if self._release.retried:
             return (
                 replace_field(terms, restarts_max=restarts_max - HELD_EXITS) if name == self._release.retried else terms
@@ -605,7 +609,7 @@ class _Turn(RollbackTurn):
         former = _predecessors.predecessor(name, facts.new, facts.old)
         if unit not in facts.held and not (former and any(one in facts.held for one in facts.seen[former].runs)):
             return terms
-        return replace_field(terms, calm_since=calm_since(self._possible_causes(name)))
+        return replace_field(terms, calm_since=max(counts_from, calm_since(self._excuses.possible_causes(name))))
 
     def _judge(self, unit: str, run: Run, terms: Replacement) -> Evidence:
         """Take the next step of a unit's replacement, and raise :class:`ReleaseFailure` if that is to go back.

@@ -102,6 +102,8 @@ class Replacement:
     restarts_max: float = math.inf
     #: If visitors wait for the new run: since when no other service can be the cause of its failure.
     calm_since: float = math.inf
+    #: The time before which its restarts do not count, because other units may have caused them.
+    counts_from: float = 0.0
 
 
 def advance(replacement: Replacement, old: Old, new: Target | None, now: float) -> Step:
@@ -142,9 +144,17 @@ def evidence_of(replacement: Replacement, new: Target, now: float) -> Evidence:
         return Evidence.BROKEN
     if new.well:
         return Evidence.WORKS if _has_lasted(replacement, new, now) else Evidence.READY
-    if new.restarts >= replacement.restarts_max:
+    if _restarts_since(new, replacement.counts_from) >= replacement.restarts_max:
         return Evidence.BROKEN
     return Evidence.AT_WORK if new.is_at_work else Evidence.STARTING
+
+
+def _restarts_since(new: Target, since: float) -> int:
+    """Return the restarts of a run from some time on. Only those after its last few crashes have a known time."""
+    if since == math.inf:
+        return 0
+    later = sum(began >= since for began in new.crashes)
+    return later if later < len(new.crashes) else new.restarts
 
 
 def _has_lasted(replacement: Replacement, new: Target, now: float) -> bool:

@@ -67,6 +67,8 @@ class Target:
     is_unproven: bool = False
     #: such a start has worked on data within its deadline
     is_at_work: bool = False
+    #: when its last migration has ended: infinite while that runs, and 0 if it had none or is a database
+    migration_end: float = 0.0
     #: others may connect to it: it has an open port, or that is not known
     may_listen: bool = True
     #: its start shows signs of life

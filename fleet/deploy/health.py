@@ -6,6 +6,7 @@ the unit that exits on another machine, or that was stopped earlier, has neither
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
@@ -18,6 +19,7 @@ from ..records import Desired, JobEnd, PlaceRecord, StateRecord, UnitRecord
 from ..records.units import Trial
 from ..unitfile import parser
 from ..unitfile.spec import UnitSpec
+from ..volumes import databases
 from . import _replacement
 from ._results import RESULTS
 from .census import Target
@@ -80,6 +82,8 @@ class Run:
     entered: float = 0.0
     #: It has an unnamed volume or a written file, which its next container gets.
     has_loose_data: bool = False
+    #: If it fails its health check: the seconds in which that check fails as often as its ``retries`` allow.
+    retries_s: float = 0.0
 
     @property
     def is_ailing(self) -> bool:
@@ -168,7 +172,9 @@ def _judge_wanted_run(
     if unit.endswith(".timer"):
         return Run(Target(wanted.hash, True), is_launched)
     if end is not None and end.run_id == wanted.run_id:
-        return Run(Target(wanted.hash, True, since=end.at), is_launched, has_ended=True)
+        has_migrated = any(state.is_at_work or state.work_ended for state in states.values())
+        completed = Target(wanted.hash, True, since=end.at, migration_end=end.at if has_migrated else 0.0)
+        return Run(completed, is_launched, has_ended=True)
     # A unit whose machine is lost keeps that placement until it gets another, but it has no state.
     if not places or (refusal and not states):
         is_refused = bool(refusal) or (wanted.desired is not Desired.INACTIVE and _is_global(unit, wanted))
@@ -247,6 +253,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         crashes=_crashes(state) if state.runs and not is_healthy else (),
         is_unproven=state.is_unproven and bool(state.pid) and (state.is_at_work or not state.restarts),
         is_at_work=state.is_at_work,
+        migration_end=_migration_end(unit, wanted, state),
         shows_life=state.shows_life,
         awaits_statement=state.is_at_work and bool(state.awaits_statement),
         may_listen=state.open_ports != () or not is_healthy or state.restarts > 0,
@@ -267,7 +274,21 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         side=state.side,
         entered=state.since,
         has_loose_data=state.has_unnamed_volumes or state.has_written_files,
+        retries_s=_retries_time(unit, wanted) if is_troubled else 0.0,
     )
+
+
+def _migration_end(unit: str, wanted: UnitRecord, state: StateRecord) -> float:
+    """Return ``Target.migration_end``. A database that works on its own files migrates nobody's schema."""
+    end = math.inf if state.is_at_work else state.work_ended
+    spec = _spec(unit, wanted.content) if end else None
+    return 0.0 if spec is None or databases.written(spec) else end
+
+
+def _retries_time(unit: str, wanted: UnitRecord) -> float:
+    spec = _spec(unit, wanted.content)
+    container = spec.container if spec is not None else None
+    return container.health_interval * container.health_retries if container is not None else 0.0
 
 
 def _crashes(state: StateRecord) -> tuple[float, ...]:

@@ -9,8 +9,9 @@ changed or have failed, not on the total number.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from itertools import islice
 
 from msgspec.structs import replace
@@ -23,6 +24,7 @@ from ..unitfile._update_policy import PARALLEL_MAX
 from ._replacement import LOOP_RESTARTS, Action, Old, Replacement, about_deadline, advance
 from .census import Census, Target, deadline_start
 from .health import SETTLE_S
+from .migrations import Migrations
 
 Phase = RolloutPhase
 Policy = RolloutPolicy
@@ -105,6 +107,7 @@ def step(
     now: float,
     surge: Mapping[str, Target] | None = None,
     images: Mapping[str, str | None] | None = None,
+    migrations: Callable[[], Migrations] = lambda: Migrations(()),
 ) -> Step:
     """Decide what a rollout changes next.
 
@@ -113,7 +116,8 @@ def step(
     instances.
 
     ``images`` has the result of each target's image pull: an error message, None while the pull is in progress, or an
-    empty string when it is done.
+    empty string when it is done. ``migrations`` finds those of the unit's application, and is called only once a
+    target is late.
     """
     if record.phase.is_over or record.phase in (Phase.PAUSED, Phase.WAITING):
         return Step(record)
@@ -126,7 +130,7 @@ def step(
         return _start_again(record, census, surge_states, now)
     if record.fetch and record.phase is not Phase.ROLLING_BACK:
         return _fetch(record, images or {}, now)
-    survey = _Survey(record, census, surge_states if record.phase is not Phase.ROLLING_BACK else {}, now)
+    survey = _Survey(record, census, surge_states if record.phase is not Phase.ROLLING_BACK else {}, now, migrations)
     return _roll_back(survey, now) if _is_rollback(record) else _advance(survey, now)
 
 
@@ -159,12 +163,20 @@ class _Survey:
     its machine, that is not a failure: the rollout waits for up to another deadline, and then continues without it.
     """
 
-    def __init__(self, record: RolloutRecord, census: Census, surge_states: Mapping[str, Target], now: float) -> None:
+    def __init__(
+        self,
+        record: RolloutRecord,
+        census: Census,
+        surge_states: Mapping[str, Target],
+        now: float,
+        migrations: Callable[[], Migrations],
+    ) -> None:
         census.expire(now - record.policy.deadline)
         self.record = record
         self.census = census
         self._surge = surge_states
         self._now = now
+        self._migrations = cache(migrations)
         #: Whether any target has passed its monitoring, which shows that the version works.
         self.is_proven = record.is_proven
         #: The targets that are still starting or being monitored, each with the time of its change.
@@ -185,7 +197,7 @@ class _Survey:
         surge_started_at = record.fetched if record.fetched is not None else record.began
         for name, target in surge_states.items():
             if target.version == census.goal:
-                self._judge(name, target, surge_started_at)
+                self._judge(name, target, self._after_migrations(name, target, surge_started_at))
         #: The unhealthy targets that are not being changed. Each takes up one of the policy's ``parallel`` slots.
         self.recovering = self._survey_others() if record.phase is not Phase.ROLLING_BACK else []
         self.failed.update(self._new_failures)
@@ -195,11 +207,23 @@ class _Survey:
     def _follow(self, name: str, target: Target, changed_at: float) -> None:
         """Classify a changed target: it has failed, it has passed its monitoring, or it must still be waited for."""
         changed_at = deadline_start(changed_at, target.awaits_stop, self.record.policy.deadline, self._now)
+        changed_at = self._after_migrations(name, target, changed_at)
         action = self._judge(name, target, changed_at)
         if action is Action.FINISH:
             self.is_proven = True
         elif action is Action.WAIT and (name not in self._healthy or name not in self.census.absent):
             self.changed[name] = changed_at
+
+    def _after_migrations(self, name: str, target: Target, since: float) -> float:
+        """Return the time from which a target's deadline counts. If it is late, another's migration may be why."""
+        if target.well or self._now - since <= self.record.policy.deadline:
+            return since
+        return max(since, min(self._migrations().quiet_since(name), round(self._now, 3)))
+
+    def would_cut_migration(self) -> bool:
+        """Return whether a rollback would stop a target that migrates, and has not failed itself."""
+        starts = (self.census[name] for name in self.changed)
+        return any(target.migration_end == math.inf for target in starts)
 
     def _judge(self, name: str, target: Target, changed_at: float) -> Action:
         """Return the next action of a target's replacement, and record the failure if that is to go back.
@@ -236,7 +260,9 @@ class _Survey:
         census = self.census
         known = {*record.changed, *record.failed}
         for name in census.broken - known:
-            self._record_failure(name, census[name])
+            is_late = self._now - self._after_migrations(name, census[name], 0.0) > record.policy.deadline
+            if census[name].failed or is_late:
+                self._record_failure(name, census[name])
         others = list(islice((name for name in census.recovering if name not in known), record.policy.parallel))
         if record.is_proven:
             return others
@@ -359,7 +385,7 @@ def _advance(survey: _Survey, now: float) -> Step:
     census = survey.census
     how = record.policy
     if survey.failures and how.on_failure != "continue":
-        return Step(_stop_after_failures(record, survey.failures))
+        return Step(record if survey.would_cut_migration() else _stop_after_failures(record, survey.failures))
     delay = survey.surge_delay()
     if delay:
         return survey.step([], delay)

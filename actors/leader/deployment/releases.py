@@ -21,7 +21,7 @@ from fleet.apps import one_off, readiness, relapses, release, replicas
 from fleet.apps._release_states import broken_by
 from fleet.apps.differences import other_form
 from fleet.apps.failure_logs import FAILURE_LOGS
-from fleet.apps.parts import Seen
+from fleet.apps.parts import Seen, migrations_in
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, PathConversion, Phase, release_key
 from fleet.apps.remembered import REMEMBERED
 from fleet.backups import tasks
@@ -492,15 +492,18 @@ class Releases(IndexedActor):
 
         Trouble, such as a failing health check, may pass, so this method remembers when each unit's trouble began.
         Having no machine does not count as trouble for a stranded unit, nor if ``expects_room`` says that stopping
-        units are about to free some room.
+        units are about to free some room. A failing check counts anew after a migration.
         """
         previous = self._troubled_since.get(name, {})
         now = self.now()
         troubled: dict[str, float] = {}
         self._troubled_since[name] = troubled
+        quiet_s = self._ports.clock.wall() - migrations_in(seen).quiet_since()
 
         def judged(unit: str, run: Run) -> Run:
             if run.state.unplaced and (expects_room or unit in self._stranded):
+                return run
+            if run.retries_s and quiet_s < run.retries_s:
                 return run
             key = f"{unit} {run.state.version}"
             since = previous.get(key, now)

@@ -18,8 +18,10 @@ from msgspec.structs import replace
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
 from brain.store import Item
+from fleet.apps.records import owner_of
 from fleet.deploy import _overlap, gates, health, rollout
 from fleet.deploy.census import Census, Target
+from fleet.deploy.migrations import Migrations
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.deploy.rollout import surge_names
 from fleet.records import (
@@ -51,6 +53,7 @@ from kernel._defects import report_if_defect
 from transport.router import Router
 
 from ...ports import Ports
+from ...replica.window import scan
 from ...stored_units import StoredUnits, dumped, new_record, skip, template_of
 from ..indexed import IndexedActor
 from ..leader_actor import Round, Transaction
@@ -321,7 +324,7 @@ class Rollouts(IndexedActor):
         images = None
         if targets.fetches is not None:
             images = targets.images(partial(self._pull_image, targets.fetches, name, record, contents[record.new]))
-        step = rollout.step(record, targets.census, now, surge, images)
+        step = rollout.step(record, targets.census, now, surge, images, partial(self._migrations_around, name))
         remaining_s = rollout.monitored_for(record, targets.census, now)
         if remaining_s is not None and remaining_s < POLL_S:  # A target's monitoring ends before the next poll.
             self.after(remaining_s, self.wake)
@@ -378,6 +381,14 @@ class Rollouts(IndexedActor):
         done = self.items(DONE).get(key_of(DONE, unit))
         end = JobEnd.load(done.value) if done is not None else None
         return health.judge(unit, self.stored[unit].record, places, states, end, self._unplaced.get(unit, "")).state
+
+    def _migrations_around(self, name: str) -> Migrations:
+        """Find the migrations in the application of a unit or template, if it has one."""
+        owner = owner_of(self.stored[name].record)
+        keys = scan(self.items(UNITS), key_of(UNITS, f"{owner}-")) if owner else ()
+        units = (name_in(UNITS, key) for key in keys)
+        own = (unit for unit in units if (spec := self.stored.spec(unit)) and spec.application == owner)
+        return Migrations((unit, self._unit_state(unit)) for unit in own)
 
     def _contents_by_hash(self, stored: StoredUnits, name: str) -> dict[str, str]:
         """Return the text of every stored version of a unit's file, including the current one, by hash."""

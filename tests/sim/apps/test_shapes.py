@@ -156,7 +156,7 @@ def test_a_unit_that_restarts_does_not_wait_for_the_health_of_one_that_serves_ea
 def test_a_unit_that_still_crashes_when_the_other_is_healthy_fails_the_release(shop: Shop) -> None:
     db = service("1", "Reachable=running\nHealthCheck=exec:/bin/check\n")
     reason = shop.outcome({"db": db, "web": service("bad", f"{LOOPS}After=shop-db.service\n")})
-    assert reason == "shop-web.service: it keeps exiting with status 1 (10 restarts)"
+    assert reason == "shop-web.service: it keeps exiting with status 1 (15 restarts)"
 
 
 def test_a_rule_that_no_machine_meets_stops_no_service(shop: Shop) -> None:
