@@ -42,7 +42,8 @@ class Registry(ThreadingHTTPServer):
         self.host = f"127.0.0.1:{self.server_port}"
         #: the speed of a download; 0 for no limit
         self.bytes_per_s = 0.0
-        #: whether it answers requests for manifests with status 429
+        #: Whether it answers requests for any part of an image with status 429. Refusing manifests would not be enough:
+        #: an engine keeps that of a removed image until its next garbage collection, and then asks only for the blobs.
         self.is_limited = False
         layer = io.BytesIO()
         with tarfile.open(fileobj=layer, mode="w") as tar:
@@ -89,7 +90,7 @@ class _Handler(BaseHTTPRequestHandler):
         unknown = b'{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}'
         kind, data = self.server.served.get(self.path, ("application/json", unknown))
         status = 200 if self.path in self.server.served else 404
-        if self.server.is_limited and "/manifests/" in self.path:
+        if self.server.is_limited and self.path != "/v2/":
             status = 429
             kind = "application/json"
             data = _LIMITED
