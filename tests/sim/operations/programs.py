@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
+from operator import methodcaller
 
 import pytest
 from msgspec.structs import replace
@@ -124,6 +125,8 @@ class Programs:
     """The containers of a cluster. ``site`` must be set before the first one starts."""
 
     site: Site
+    program_class = Program
+    check_s = CHECK_S
 
     def __init__(self, fleet: Fleet, patch: pytest.MonkeyPatch) -> None:
         self.all: list[Program] = []
@@ -234,8 +237,8 @@ class Programs:
             page = LogPage("", [program.last_line()] if program is not None else [])
             port.machine.later(0.001, lambda: done(page))
 
-        patch.setattr(SimHandle, "find_ports", answering(Program.open_ports))
-        patch.setattr(SimHandle, "measure_activity", answering(Program.measure))
+        patch.setattr(SimHandle, "find_ports", answering(methodcaller("open_ports")))
+        patch.setattr(SimHandle, "measure_activity", answering(methodcaller("measure")))
         patch.setattr(SimProcesses, "read_log", read_log)
         patch.setattr(SimHandle, "run", run_program)
         patch.setattr(SimHandle, "report", report_ports)
@@ -258,7 +261,7 @@ class Programs:
         variables = dict(line.split("=", 1) for line in command.create["Env"])
         machine = shim.workloads.machine.name
         now = self._world.now
-        program = Program(
+        program = self.program_class(
             service=service,
             version=variables["VERSION"],
             machine=machine,
@@ -279,12 +282,12 @@ class Programs:
             self.damage.append(f"{program} starts while {writers[0]} still writes to {service.writes}")
         self._latest[machine, shim.unit] = program
         self.all.append(program)
-        if service.is_job:
+        if service.is_job and service.start_s:
             self._world.call_later(service.start_s, lambda: program.exit(0))
         if service.needs_database:
             self._world.call_later(_CONNECT_S, lambda: self._connect(program))
         if service.has_check:
-            self._world.call_later(CHECK_S, lambda: self._check(program, 0))
+            self._world.call_later(self.check_s, lambda: self._check(program, 0))
         for observe in list(self.observers):
             observe(program)
 
@@ -299,7 +302,7 @@ class Programs:
         health = HealthChanged("unhealthy", "exit status 1") if failures else HealthChanged("healthy")
         if (not failures or failures >= RETRIES) and health != program.shim.health:
             program.shim.emit(health)
-        self._world.call_later(CHECK_S, lambda: self._check(program, failures))
+        self._world.call_later(self.check_s, lambda: self._check(program, failures))
 
     def _note_end(self, unit: str, machine: str) -> None:
         program = self._latest.get((machine, unit))

@@ -103,7 +103,10 @@ class Worker(Enum):
 
 
 class Afterwards(Enum):
-    """What the new ``web`` does once the migration has ended. Only a version that works passes its check."""
+    """What the new ``web`` does once the migration has ended, or at once if it does not wait for that.
+
+    Only a version that works passes its check.
+    """
 
     WORKS = "works"
     EXITS = "exits"
