@@ -18,6 +18,13 @@ _PROGRAMS = {
 }
 #: Only Memcached also serves its data over UDP.
 _UDP_PORTS = (11211,)
+#: The usual ports of PgBouncer and ProxySQL.
+_POOLERS = (6432, 6033)
+
+
+def is_database_port(port: int) -> bool:
+    """Return whether a database, a broker or a pooler usually listens on a TCP port."""
+    return port in _PROGRAMS or port in _POOLERS
 
 
 def exposed_database(address: str, container_port: int, protocol: str = "tcp") -> str:

@@ -82,6 +82,13 @@ class Run:
     entered: float = 0.0
     #: It has an unnamed volume or a written file, which its next container gets.
     has_loose_data: bool = False
+    #: Its previous run is kept on the other side, and has not been told to stop.
+    has_previous: bool = False
+    #: The TCP ports on which it listens, as far as they are known.
+    open_ports: tuple[int, ...] = ()
+    #: While it awaits a statement: the ports to which it is connected, and whether it is known to wait for a lock.
+    peer_ports: tuple[int, ...] = ()
+    awaits_lock: bool = False
     #: If it fails its health check: the seconds in which that check fails as often as its ``retries`` allow.
     retries_s: float = 0.0
 
@@ -117,6 +124,8 @@ def judge(
     for state in states.values():
         if state.beside is not None:
             run = replace(run, state=_with_previous(run.state, state.beside))
+    if wanted.previous is not None and not wanted.previous.must_stop:
+        run = replace(run, has_previous=True)
     if wanted.is_superseded:
         run = replace(run, is_superseded=True)
     if not run.state.is_pending:
@@ -271,6 +280,9 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         is_recycling=is_recycling,
         closed=about_closed(state.closed_ports) if state.closed_ports else "",
         closed_routes=closed_routes(state),
+        open_ports=state.open_ports or (),
+        peer_ports=state.peer_ports,
+        awaits_lock=state.awaits_lock,
         side=state.side,
         entered=state.since,
         has_loose_data=state.has_unnamed_volumes or state.has_written_files,

@@ -183,6 +183,8 @@ class Statistics:
     waiting_requests: Mapping[str, int] = field(default_factory=dict)
     #: Names the process that has counted all this. A reload or a restart changes it.
     worker: str = ""
+    #: By route, the open requests that are held.
+    held_requests: Mapping[str, int] = field(default_factory=dict)
 
 
 class Proxy(Protocol):

@@ -23,6 +23,8 @@ SPAN_S = 20.0
 READINGS_MAX = 8
 #: Seconds after which an error no longer counts.
 KEPT_S = 3600.0
+#: Seconds for which a route counts as failing after any error, even if other requests succeed.
+FAILING_S = 60.0
 
 
 class Answers(Struct, frozen=True):
@@ -39,6 +41,9 @@ class _Route:
     #: The counters of the last reading.  They are empty if no instance was getting the requests.
     responses: tuple[int, ...] = ()
     success_at: float | None = None
+    #: All responses with a status of 5xx at the last reading, whoever has sent them, and when they last grew.
+    failures: tuple[int, ...] = ()
+    failed_at: float = -math.inf
     errors_at: deque[float] = field(default_factory=lambda: deque(maxlen=READINGS_MAX))
 
 
@@ -58,6 +63,9 @@ class AnswerHistory:
         self._routes = {name: self._routes.get(name) or _Route() for name in routes}
         for name, counts in routes.items():
             route = self._routes[name]
+            if any(growth(route.failures, counts.responses[-1:], has_reloaded)):
+                route.failed_at = now
+            route.failures = counts.responses[-1:]
             responses = counts.responses if counts.servers_up and name not in in_maintenance else ()
             new = growth(route.responses, responses, has_reloaded)
             seen = {f"{digit}xx" for digit, count in enumerate(new, 1) if count}
@@ -67,6 +75,10 @@ class AnswerHistory:
                 route.errors_at.clear()
             elif "5xx" in seen:
                 route.errors_at.append(now)
+
+    def failing(self, now: float) -> set[str]:
+        """Return the routes on which any request has failed a short while ago."""
+        return {name for name, route in self._routes.items() if now - route.failed_at < FAILING_S}
 
     def answers(self, now: float) -> dict[str, Answers]:
         """Return the history of each route that has one."""

@@ -256,6 +256,9 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     shows_life: bool = False
     #: It may be waiting for a lock. Only a start at work states this.
     awaits_statement: bool | None = None
+    #: While it awaits a statement: the ports to which it is connected, and whether its database shows that it waits.
+    peer_ports: tuple[int, ...] = ()
+    awaits_lock: bool = False
     #: Its process has exited with 0 by itself, and not because it was stopped. See ``UnitSpec.may_complete``.
     is_complete: bool = False
     #: Its movable and unnamed volumes are known to hold no data. Only a unit whose failover depends on that says so.

@@ -76,6 +76,7 @@ class Readings:
             open_requests={route: rows[name][0] for route, name in names.items()},
             waiting_requests=waiting,
             worker=self._worker,
+            held_requests={route: held[name] for route, name in names.items() if name in held},
         )
 
     def _note_worker(self, info: dict[str, str]) -> None:

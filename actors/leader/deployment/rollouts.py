@@ -438,7 +438,8 @@ class Rollouts(IndexedActor):
             if before.previous is not None and before.previous.hash == step.version:
                 updated = _overlap.returned(before, target.well)
             elif record.keeps_previous:
-                updated = _overlap.started_first(before, updated, target.is_worth_keeping, rollout.trial_time(record))
+                is_kept = target.is_worth_keeping and before.desired is Desired.LAUNCHED  # A stopped unit is well.
+                updated = _overlap.started_first(before, updated, is_kept, rollout.trial_time(record))
             elif before.trial is not None:
                 updated = _overlap.stopped_first(updated)
             guards, edits = self._edit(unit, updated)

@@ -100,7 +100,8 @@ class Proxy(SimProxy):
         open_requests = dict.fromkeys(routes, len(self.open))
         waiting = dict.fromkeys(routes, sum(bool(request.instance) for request in self.open))
         times = dict.fromkeys(routes, ResponseTimes(self.times.copy(), held=self.held_times.copy()))
-        done(Statistics(dict.fromkeys(routes, counts), 0, 0, 0, times, open_requests, waiting), None)
+        held = dict.fromkeys(routes, sum(not request.instance for request in self.open))
+        done(Statistics(dict.fromkeys(routes, counts), 0, 0, 0, times, open_requests, waiting, "", held), None)
 
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         counts = {one: Traffic(self.sent[one], self.answered[one]) for one in self.sent}
