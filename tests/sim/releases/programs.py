@@ -1,0 +1,256 @@
+"""The programs of a generated project. Each is a script that acts once a second, and shows what a real one would."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from fleet.workloads import Activity, Exchange, LogLine
+
+from ..operations import programs
+from ..operations.project import NEW, OLD
+from ..operations.sites import DATABASE, ROWS
+from .database import Connection, Database
+from .projects import Afterwards, Holder, Manner, Meanwhile, Migrator, OldVersion, Port, Project, Worker
+
+WEB = "web"
+WORKER = "worker"
+JOB = "migrate"
+#: The seconds that a program computes before it connects to the database.
+BOOT_S = 2
+_MIGRATING_SERVICES = {Migrator.WEB: WEB, Migrator.WORKER: WORKER, Migrator.JOB: JOB}
+_HOLDING_SERVICES = {Holder.WEB: WEB, Holder.REPLICA: WEB, Holder.WORKER: WORKER}
+_ONE_STATEMENT = (Manner.STATEMENT, Manner.NOTICES, Manner.PROGRESS, Manner.INDEX)
+_QUICK_UPDATES_PER_S = 20
+_JOBS_PER_S = 5
+_PROGRESS_S = 5
+
+#: Each ``yield`` lets a second pass.
+type Script = Iterator[None]
+
+
+@dataclass(eq=False)
+class Program(programs.Program):
+    """One start of a container. Its script sets ``ready_at`` when it gets there."""
+
+    #: Its port is open before it is ready, and answers with 503.
+    has_starting_page: bool = False
+    connection: Connection | None = None
+    #: It has begun the migration, and has not finished it.
+    is_migrating: bool = False
+    cpu_s: float = 0.0
+    line: LogLine = field(default_factory=lambda: LogLine(0.0, ""))
+    #: It starts a client for each step, which is connected too briefly for any look to find it.
+    has_brief_clients: bool = False
+    has_postgres: bool = True
+
+    def open_ports(self) -> tuple[int, ...]:
+        is_listening = self.is_up or (self.is_alive and self.has_starting_page)
+        return (self.port,) if self.port and is_listening else ()
+
+    def measure(self) -> Activity:
+        activity = Activity({1: self.cpu_s}, accepting=self.open_ports())
+        if self.service.name == DATABASE:
+            return activity._replace(writes={f"{ROWS}/wal": 50})
+        if (connection := self.connection) is None or self.has_brief_clients:
+            return activity
+        names = frozenset({connection.name})
+        # Only the processes of PostgreSQL tell in their titles that they are busy.
+        is_awaiting = connection.has_spoken_last or (connection.is_pending and self.has_postgres)
+        return activity._replace(
+            connections=names,
+            databases=names,
+            awaiting=names if is_awaiting else frozenset(),
+            exchanges={connection.name: Exchange(connection.sent, connection.received)},
+        )
+
+    def last_line(self) -> LogLine:
+        return self.line
+
+    def print(self, text: str) -> None:
+        self.line = LogLine(self.shim.workloads.machine.wall(), text)
+
+
+class Programs(programs.Programs):
+    """The containers of one project, and their database. :meth:`prepare` must be called before the first one starts."""
+
+    program_class = Program
+
+    def prepare(self, project: Project, migration_s: float) -> None:
+        self.project = project
+        self.database = Database()
+        self.database.is_lock_lasting = project.old_version is OldVersion.LOCKED_OUT
+        #: When the migration has ended.
+        self.migrated_at = math.inf
+        #: What has happened, with its time.
+        self.events: list[tuple[float, str]] = []
+        self._steps = round(migration_s)
+        self.observers.append(self._begin)
+
+    def _tell(self, program: Program, text: str) -> None:
+        self.events.append((self._world.now, f"{program.shim.unit} (version {program.version}) {text}"))
+
+    def _begin(self, program: Program) -> None:
+        self._tell(program, "starts")
+        program.print("starting")
+        if program.service.name != DATABASE:
+            program.ready_at = math.inf
+            program.has_postgres = self.project.engines[0] == "postgres"
+            self._resume(program, self._run(program))
+
+    def _resume(self, program: Program, script: Script) -> None:
+        if program.is_alive:
+            next(script, None)
+            self._world.call_later(1.0, lambda: self._resume(program, script))
+
+    def _note_end(self, unit: str, machine: str) -> None:
+        program = self._latest.get((machine, unit))
+        if program is None or program.ended != math.inf:
+            return
+        program.ended = self._world.now
+        self._tell(program, f"exits: {program.line.text}" if program.has_exited else "is stopped")
+        if program.is_migrating:
+            self.damage.append(f"{program} is stopped after {program.ended - program.began:.0f} s of its migration")
+        self._disconnect(program)
+
+    def _connect_to_database(self, program: Program) -> Connection:
+        program.connection = Connection(f"{program.shim.unit} at {self._world.now}")
+        return program.connection
+
+    def _disconnect(self, program: Program) -> None:
+        if program.connection is not None:
+            self.database.disconnect(program.connection)
+            program.connection = None
+
+    def _exit(self, program: Program, last_words: str, status: int = 1) -> Script:
+        """End a program. Its script is never resumed."""
+        program.print(last_words)
+        program.exit(status)
+        yield
+
+    # -- the scripts --------------------------------------------------------------------------------
+
+    def _run(self, program: Program) -> Script:
+        for _ in range(BOOT_S):
+            program.cpu_s += 0.8
+            yield
+        connection = self._connect_to_database(program)
+        if program.version == OLD:
+            yield from self._start_old_version(program, connection)
+        else:
+            yield from self._start_new_version(program, connection)
+        if program.service.name == JOB:
+            yield from self._exit(program, "done", status=0)
+        if program.service.name == WEB and program.version == NEW:
+            yield from self._break_down(program)
+        program.ready_at = self._world.now
+        program.hangs = lambda: self.database.is_table_blocked
+        self._tell(program, "is up")
+        if program.version == OLD and program.service.name == _HOLDING_SERVICES.get(self.project.holder):
+            while self.database.is_table_blocked:
+                yield
+            self.database.readers.add(connection)
+        if program.service.name == WORKER:
+            yield from self._take_jobs(connection)
+
+    def _start_old_version(self, program: Program, connection: Connection) -> Script:
+        connection.ask()
+        if self.project.old_version is OldVersion.REFUSES and self.database.has_new_data:
+            yield from self._exit(program, "the database has a migration that this version does not know")
+        if self.database.is_lock_lasting and self.database.migrator is not None:
+            yield from self._exit(program, "the migration table is already locked")
+
+    def _start_new_version(self, program: Program, connection: Connection) -> Script:
+        project = self.project
+        if program.service.name == _MIGRATING_SERVICES.get(project.migrator):
+            program.has_starting_page = project.port is Port.ANSWERS_503
+            yield from self._migrate(program, connection)
+        elif project.meanwhile is not Meanwhile.CARRY_ON:
+            while not self.database.is_migrated:
+                program.has_starting_page = project.meanwhile is Meanwhile.FAIL_CHECK
+                connection.ask()
+                if project.meanwhile is Meanwhile.EXIT:
+                    yield from self._exit(program, "the new table does not exist")
+                program.print("waiting for the migration")
+                yield
+                yield
+
+    def _migrate(self, program: Program, connection: Connection) -> Script:
+        database = self.database
+        connection.send()
+        while database.migrator is not None:
+            if database.is_lock_lasting:
+                yield from self._exit(program, "the migration table is already locked")
+            yield
+        connection.receive_answer()
+        if database.is_migrated:
+            return
+        database.migrator = connection
+        program.is_migrating = True
+        program.print("migrating")
+        self._tell(program, "begins the migration")
+        if self.project.manner is not Manner.INDEX and not database.is_altered:
+            database.alter_table(connection)
+            if connection.is_pending:
+                self._tell(program, "waits for a lock, and all pages wait behind it")
+                while connection.is_pending:
+                    yield
+                self._tell(program, "gets the lock")
+        if self.project.manner in _ONE_STATEMENT:
+            yield from self._await_statement(connection)
+        else:
+            yield from self._step(program)
+        database.is_migrated = True
+        database.migrator = None
+        program.is_migrating = False
+        self.migrated_at = self._world.now
+        self._tell(program, "has finished the migration")
+
+    def _await_statement(self, connection: Connection) -> Script:
+        manner = self.project.manner
+        connection.send()
+        for second in range(1, self._steps + 1):
+            yield
+            if manner is Manner.NOTICES or (manner is Manner.PROGRESS and second % _PROGRESS_S == 0):
+                connection.receive_report()
+        connection.receive_answer()
+        self.database.schema_changes += 1
+
+    def _step(self, program: Program) -> Script:
+        """Do the steps that are left."""
+        database = self.database
+        manner = self.project.manner
+        connection = program.connection
+        program.has_brief_clients = manner is Manner.CLIENTS
+        while database.steps_done < self._steps:
+            statements = _QUICK_UPDATES_PER_S if manner is Manner.QUICK else 1
+            connection.ask(statements)
+            if manner in (Manner.QUICK, Manner.PACED):
+                database.written_rows += statements
+            else:
+                database.schema_changes += 1
+            database.steps_done += 1
+            if manner is not Manner.QUICK:
+                program.print(f"step {database.steps_done}")
+            yield
+        program.has_brief_clients = False
+
+    def _break_down(self, program: Program) -> Script:
+        afterwards = self.project.afterwards
+        if afterwards is Afterwards.EXITS:
+            yield from self._exit(program, "SIGNING_KEY is not set")
+        if afterwards is Afterwards.RETRIES:
+            self._disconnect(program)  # A refused login is over too soon for any look to find it.
+        while afterwards is not Afterwards.WORKS:
+            if afterwards is Afterwards.RETRIES:
+                program.print("password authentication failed; trying again")
+            yield
+
+    def _take_jobs(self, connection: Connection) -> Script:
+        while True:
+            connection.ask(_JOBS_PER_S)
+            if self.project.worker is Worker.BUSY:
+                connection.ask(_JOBS_PER_S)
+                self.database.written_rows += _JOBS_PER_S
+            yield
