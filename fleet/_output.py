@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from kernel.one_line import last_line
+
 if TYPE_CHECKING:
     from .records import StateRecord
 
@@ -45,8 +47,8 @@ class Output:
 
 
 def check_output(state: StateRecord) -> Output:
-    """Return what a unit's failing health check has printed.  Nothing else reads that field."""
-    return Output(state.unit, state.health_detail or "")
+    """Return the last line that a unit's failing health check has printed.  Nothing else reads that field."""
+    return Output(state.unit, last_line(state.health_detail or ""))
 
 
 def withheld(text: str) -> str:

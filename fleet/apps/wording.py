@@ -7,6 +7,8 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from kernel.one_line import joined
+
 from ..unitfile import names
 from .differences import service_of
 from .records import AppRecord, Release
@@ -46,6 +48,7 @@ def command_for_order(application: str, order: str) -> str:
 
 def about_unit(application: str, record: AppRecord, unit: str, reason: str) -> str:
     """Join a unit and a reason such as "it keeps exiting". The unit of a Compose service gets that service's name."""
+    reason = joined(reason)  # It may quote an engine or a registry.
     release = record.releases[-1]
     reading = release.reading or record.reading_of(record.current)
     if not application or reading is None or reading.kind == "units":

@@ -22,6 +22,7 @@ from fleet.backups.jobs import Flaw
 from fleet.backups.notes import NOTE, WHOLE, Fact, Outcome, Part, fact_tags
 from fleet.sizes import format_size
 from kernel.backups import Snapshot
+from kernel.one_line import joined
 from kernel.ports import VolumeError
 
 from ..restic import packs
@@ -168,7 +169,7 @@ def _mend(found: _Findings) -> Flaw | None:
     affected = set[str]()
     flaw = Flaw.REPAIRED
     if not needs_repair and not LOST.search(found.errors):
-        raise VolumeError(f"restic: {found.errors[-600:]}")
+        raise VolumeError(f"restic: {joined(found.errors)[-600:]}")
     if needs_repair:
         logger.warning("warning: the repository is damaged: %s", found.errors.partition("\n")[0][:300])
         try:

@@ -78,7 +78,7 @@ def ensure() -> None:
         with open(require_restic(), "rb") as lock:  # two ``restic init`` at once may leave keys that do not match
             fcntl.flock(lock, fcntl.LOCK_EX)
             if (opened := driver.attempt(READ_CONFIG)).status and (made := driver.attempt(["init"])).status:
-                raise VolumeError(f"{opened.message}\n{made.errors}")
+                raise VolumeError(f"{opened.message}; {made.message}")
     driver.remove_dead_locks()
 
 

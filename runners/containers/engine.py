@@ -24,6 +24,7 @@ from fleet.service import Exit
 from fleet.sessions import Execute
 from fleet.workloads import ENGINE_HUNG_S
 from kernel.errors import ExpectedError
+from kernel.one_line import last_line
 from kernel.unix_http import UnixConnection
 
 from ._engine_pulse import EnginePulse
@@ -45,6 +46,8 @@ _HEALTH_RETRIES = 3
 IDLE_CLIENTS_MAX = 8
 #: Characters of the output of a health check that are reported.
 HEALTH_DETAIL_CHARS_MAX = 200
+#: The engine's note about a check that it has ended. Newer engines append what the check had printed until then.
+_CHECK_TIMEOUT = re.compile(r"Health check exceeded timeout \(\S{1,30}\)")
 #: Seconds between the health checks of a container that names no interval.
 HEALTH_INTERVAL_S = 30.0
 #: Seconds after which a health check that names no timeout has failed.
@@ -157,7 +160,7 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
     if is_starting:  # A container that is started again still lists the checks of its last run.
         started_at = _timestamp(state["StartedAt"])
         results = [result for result in results if not 0 < _timestamp(result.get("End", "")) < started_at]
-    output = str(results[-1].get("Output", "")).strip() if results else ""
+    output = str(results[-1].get("Output", "")) if results else ""
     # The engine waits for one interval after the start, and after the end of each check.
     waiting_since = _timestamp(results[-1].get("End", "") if results else state["StartedAt"])
     interval_s = _check_interval_s(config)
@@ -173,7 +176,7 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         code=int(state["ExitCode"]),
         oom=bool(state.get("OOMKilled")),
         health=str(health.get("Status", "")),
-        health_detail=output[:HEALTH_DETAIL_CHARS_MAX],
+        health_detail=_health_detail(output),
         stop_signal=str(config.get("StopSignal") or ""),
         exposed=_tcp_ports({*(config.get("ExposedPorts") or ()), *labels.get(EXPOSED, "").split()}),
         check_due=waiting_since + interval_s if is_starting and waiting_since else 0.0,
@@ -186,6 +189,12 @@ def _parse_state(found: dict[str, Any]) -> ContainerState:
         check=_parse_check(config),
         log_path=log_path if log_path.endswith("-json.log") else "",
     )
+
+
+def _health_detail(output: str) -> str:
+    """Return the line that explains the result of a check. After a timeout, that is the engine's note about it."""
+    timeout = _CHECK_TIMEOUT.match(output)
+    return timeout[0] if timeout else last_line(output)[:HEALTH_DETAIL_CHARS_MAX]
 
 
 def _parse_check(config: dict[str, Any]) -> _HealthCheck:

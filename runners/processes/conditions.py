@@ -17,6 +17,7 @@ from fleet.unitfile import syntax
 from fleet.unitfile.conditions import CAPABILITIES, DELEGATED
 from fleet.unitfile.execution import SEARCH_PATH
 from fleet.unitfile.spec import Condition
+from kernel.one_line import last_line
 
 from ..machine.facts import architecture
 from . import versions
@@ -83,7 +84,7 @@ def _ask_systemd(kind: str, argument: str) -> bool:
     command = [_ANALYZE, "condition", f"Condition{kind}={escaped}"]
     done = subprocess.run(command, env=_ANALYZE_VARIABLES, capture_output=True, timeout=_ANALYZE_S_MAX, check=False)
     if done.returncode and b"Conditions failed" not in done.stderr + done.stdout:
-        raise ValueError(done.stderr.decode(errors="replace").strip()[:200])
+        raise ValueError(last_line(done.stderr.decode(errors="replace"))[:200])
     return not done.returncode
 
 

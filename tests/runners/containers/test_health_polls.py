@@ -64,3 +64,29 @@ def test_the_interval_is_not_trusted_during_the_start_or_after_the_clock_was_set
 
 def test_a_container_whose_check_has_no_known_time_is_polled_once_a_second() -> None:
     assert health_pause(0.0, 1e9) == health_pause(2e9, 1e9) == HEALTH_POLL_S
+
+
+METER = (
+    "  % Total    % Received % Xferd  Average Speed   Time    Time     Time  Current\n"
+    "                                 Dload  Upload   Total   Spent    Left  Speed\n"
+    "\r  0     0    0     0    0     0      0      0 --:--:-- --:--:-- --:--:--     0"
+)
+
+
+@pytest.mark.parametrize(
+    ("output", "detail"),
+    [
+        (f"{METER}\ncurl: (7) Failed to connect\n", "curl: (7) Failed to connect"),
+        (f"Health check exceeded timeout (1m30s): {METER}", "Health check exceeded timeout (1m30s)"),
+        ("10%\r\x1b[2K\x1b[1;31mno\tdatabase\x1b(B\x1b[m\x00\r\n\x1b[0m\n", "no database"),
+        ('{\n  "status": "DOWN"\n}\n', '"status": "DOWN"'),
+        ("数据库 läuft nicht", "数据库 läuft nicht"),
+        ("x" * 4096, "x" * 200),
+        ("[\n]\n", "[ ]"),
+        ("\n", ""),
+    ],
+    ids=["curl", "timeout", "colors", "json", "letters", "long", "no words", "silent"],
+)
+def test_a_failed_check_is_explained_in_one_line(output: str, detail: str) -> None:
+    log = [{"End": "1970-01-01T00:02:00Z", "Output": output}]
+    assert inspected({"Status": "unhealthy", "Log": log}, {}).health_detail == detail

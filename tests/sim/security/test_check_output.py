@@ -24,7 +24,8 @@ from runners.sim.processes import SimHandle
 from ..shell import in_front_of
 from ..updates.estate import WEB, Estate
 
-OUTPUT = "cannot connect with password=hunter2\ncritical: another line"
+LAST_LINE = "cannot connect with password=hunter2"
+OUTPUT = f"connecting\ncritical: another line\n\x1b[31m{LAST_LINE}\x1b[0m\n"
 CHECKED = f"{WEB}[Container]\nHealthCmd=true\n[X-Argosy]\nApplication=bank\n"
 UNIT = "bank-api.service"
 
@@ -109,7 +110,7 @@ def test_only_those_who_may_read_the_log_see_the_output(bank: Bank) -> None:
     bank.fail_check()
     for token in ("", bank.token("reader"), bank.token("operator", "bank")):
         assert bank.disclosing(token) >= {"unit.why", "doctor", "troubles", "events"}
-        assert bank.answer(token, "unit.why", unit=UNIT)["reason"].endswith(f"health detail: {OUTPUT}")
+        assert bank.answer(token, "unit.why", unit=UNIT)["reason"].endswith(f"health detail: {LAST_LINE}")
     assert bank.disclosing(bank.token("operator", "kiosk")) == set()
 
 
@@ -144,4 +145,5 @@ def test_a_halted_round_keeps_the_output_out_of_its_alert(bank: Bank) -> None:
 def test_the_output_cannot_forge_a_line_of_an_explanation(bank: Bank) -> None:
     bank.fail_check()
     with in_front_of(bank.estate.fleet) as shell:
-        assert "hunter2\\x0acritical: another line" in shell.ok("unit", "why", UNIT)
+        explanation = shell.ok("unit", "why", UNIT)
+    assert f"health detail: {LAST_LINE}" in explanation and "another line" not in explanation

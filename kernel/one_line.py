@@ -1,0 +1,27 @@
+"""Turns what a program has printed into one readable line, for the reason of a failure."""
+
+from __future__ import annotations
+
+import re
+
+#: The sequences with which programs set colors, move the cursor, and mark titles and links.
+_TERMINAL_CODES = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[()][0-~])")
+
+
+def joined(output: str) -> str:
+    """Return all words of an output on one line, without terminal codes and other unprintable characters."""
+    text = _TERMINAL_CODES.sub("", output)
+    if not text.isprintable():
+        text = "".join(character if character.isprintable() else " " for character in text)
+    return " ".join(text.split())
+
+
+def last_line(output: str) -> str:
+    """Return the last line of an output that has a letter or a digit, since that is where programs name their error.
+
+    A carriage return ends a line too, as in a progress meter. A closing bracket or a ruler explains nothing.
+    """
+    for line in map(joined, reversed(output.splitlines())):
+        if any(character.isalnum() for character in line):
+            return line
+    return joined(output)
