@@ -200,12 +200,13 @@ async def _follow_release(work: RunWork) -> Ended:
         status = await work.send(None, app_verbs.STATUS(work.name, token, POLL_S), AppStatus)
         token = status.token
         release = next((row for row in status.releases if row.release == number), None)
+        if release is not None and release.ended:
+            work.run = replace(work.run, relapse=one_line(names.shortened(release.relapse)))
         if release is None or (release.ended and not release.reason):
             return Ended(Outcome.LIVE, "", rejects=used_images)
         if release.ended:
             if status.maintenance is not None:
                 await _note_open_window(work)
-            work.run = replace(work.run, relapse=one_line(names.shortened(release.relapse)))
             rejects = used_images if _rejects_images(release) else None
             return EndedByUnit(Outcome.ROLLED_BACK, release.reason, rejects=rejects)
         canary = next((row.unit for row in status.services if row.state == "canary"), "")

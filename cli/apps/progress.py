@@ -93,13 +93,6 @@ class Followed(NamedTuple):
                 "its database, so it was stopped. If a migration needs a lock that the old version holds, set "
                 "deploy.update_config.order: stop-first"
             )
-        if release.retried:
-            outcome = "failed again, so the old one was put back" if release.reason else "then started"
-            warn(
-                f"warning: {release.retried} exited twice, and so did its old version in the rollback. The new one got "
-                f"the rest of its restarts, and {outcome}. If its upgrades exit on purpose, set "
-                "deploy.restart_policy.max_attempts"
-            )
         if release.due_jobs:
             warn(
                 "warning: the rollback has replaced a service that a job had prepared, and no job runs again for that. "
@@ -227,7 +220,7 @@ class _ReleaseFollower(_StatusFollower):
             warn(show.cell(f"release {self._number} of {self.name} has failed: {release.reason}"))
             _show_log(self.session, self.name)
         if release.retried and before is not None and not before.retried and not self._is_quiet:
-            warn(show.cell(f"the old version of {release.retried} exits too, so release {self._number} is tried again"))
+            warn(f"the old version does not come back, so release {self._number} is put back")
         self._warn_of_kills(status)
         self._display([row for row in status.services if row.unit in release.changes])
         if not self._is_quiet:

@@ -207,6 +207,9 @@ def conclusion(name: str, run: Run) -> str:
     """The state or the outcome of a run in one line."""
     if run.outcome is None:
         return f"rehearsal {run.number} of {name} is under way: {run.step}"
+    if run.relapse and run.outcome is Outcome.LIVE:
+        problem = f"release {run.release} of {name} went live, but did not work ({run.relapse})"
+        return show.cell(f"{problem}. {run.way_back}".removesuffix(". "))
     if run.relapse:
         failed = f"release {run.release} of {name} has failed ({run.reason}), and the old release"
         if run.way_back:
@@ -224,7 +227,7 @@ def conclusion(name: str, run: Run) -> str:
 
 def answer(name: str, run: Run) -> Answer:
     """The answer of a command that has begun a run; it fails if the run has."""
-    if run.outcome is None or run.outcome.is_good:
+    if run.outcome is None or (run.outcome.is_good and not run.relapse):
         return Answer(as_json(run), *report(name, run), conclusion(name, run))
     return Answer(as_json(run), *report(name, run), error=conclusion(name, run), status=FAILED)
 

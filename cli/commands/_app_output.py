@@ -59,7 +59,7 @@ def _describe_failure(name: str, followed: Followed) -> str:
 def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -> None:
     """Follow a release that has begun unless ``no_block`` is set, and print its sites, warnings, cost and outcome.
 
-    Exit with status 1 if the release fails.
+    Exit with status 1 if the release fails, or is live although it does not work.
     """
     plan = report.plan
     as_json = report.detail is Detail.JSON
@@ -94,6 +94,9 @@ def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -
             click.echo(f"note: the new version ran beside the old one; if it cannot, run '{command}'")
         advice = about_pull(followed.release.reason, followed.release.cause)
         die(show.cell(_describe_failure(plan.app, followed) + advice), FAILED)
+    if followed is not None and followed.release.relapse:
+        problem = f"release {plan.release} of {plan.app} is live, but does not work: {followed.release.relapse}"
+        die(show.cell(f"{problem}. {followed.status.way_back}".removesuffix(". ")), FAILED)
     if not as_json:
         click.echo(report.totals() if followed is None else _describe_success(plan.app, followed))
 

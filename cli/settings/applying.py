@@ -128,6 +128,8 @@ def _follow_release(session: ClientSession, name: str, number: int) -> list[str]
     state_release(session, name, has_failed=release.state == "failed")
     if release.state == "failed":
         return [f"release {number} of {name} has failed, and was rolled back: {release.reason}"]
+    if release.relapse:
+        return [f"release {number} of {name} is live, but does not work: {release.relapse}"]
     if not release.ended:
         return [f"release {number} of {name} waits for the promotion of its canaries; see 'argosy app status {name}'"]
     return []

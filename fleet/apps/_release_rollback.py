@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Iterable, Sequence
+from functools import cached_property, partial
 
 from msgspec.structs import replace
 
-from ..deploy._replacement import calm_since
 from ..deploy.rollout import TRIAL_S
 from ..records import RolloutKind, RolloutPhase
 from ..records.rollouts import failure_in
-from . import _predecessors, _second_try, _setup_jobs, readiness, relapses, synced, wording
+from . import _setup_jobs, _way_forward, readiness, synced, wording
 from ._release_turn import Step, Turn
 from .parts import Seen, is_starting_at_work
 from .records import ROLLBACK_STOPPED, Stage
+from .relapses import Comeback, Relapse
 from .release_edits import Delete, Edit, Halt, Put, Revert, Roll, needs_rollout, stale_units, start_edits
 from .release_history import unreturned
 
@@ -26,17 +26,16 @@ class RollbackTurn(Turn):
         """Undo the changed parts in the reverse order of their dependencies, and then end the release.
 
         An unhealthy part is undone at once, because it serves nobody. A part whose old version fails too is *stuck*: it
-        keeps its healthy instances, and the newly created parts that it depends on stay as well. The release ends when
-        it is known whether the old services work again; if they do not, that is recorded as a relapse.
+        keeps its healthy instances, and the newly created parts that it depends on stay as well. If the old services
+        do not come back, the release goes forward; see ``_way_forward.py``.
         """
         if self._deployment.backup is not None:  # The release has ended before it had its backup.
             self._deployment = replace(self._deployment, backup=None)
             return Step(self._step().record, stops_backup=self._facts.backup is not None)
         if self._free_predecessors():
             return self._step()
-        if self._needs_second_try():
-            self._amend_release(replace(self._release, due_jobs=self._due_after_second_try()))
-            return Step(_second_try.begun(self._record, self._facts.old, self._facts.new))
+        if forward := self._go_forward(self._comeback.exits()):
+            return forward
         remaining = unreturned(self._progress)
         waits = self._deployment.waits
         stuck = [name for name in remaining if self._is_stuck(name)]
@@ -57,29 +56,63 @@ class RollbackTurn(Turn):
             is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
             if is_due and self._acquire_storage(name):
                 self._note_cut_start(name, seen)
+                self._note_job(name)
                 self._undo(name, seen)
         if remaining or self._awaits_replaced_runs():
             return self._step()
+        return self._end_partial_rollback(stuck) if stuck else self._end_rollback()
+
+    def _end_rollback(self) -> Step:
+        """End the release when it is known whether the old services work again. If they do not, that is a relapse."""
         facts = self._facts
-        failure = self._release.failure
-        describe = partial(wording.about_unit, facts.application, self._record)
-        if stuck:
-            failure = f"{failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
-            last_rollout = facts.seen[stuck[0]].rollout
-            relapse = describe(stuck[0], last_rollout.reason if last_rollout else "")
-        else:
-            verdict = relapses.find(facts.old, facts.seen, self._progress, self._now, describe)
-            if verdict is None:  # It is not known yet whether the old services work.
-                return self._step()
-            if not verdict and self._awaits_old_ports():
-                return self._step()
-            relapse = verdict
-            # A restart brings the old files back into volumes that are synchronized with a folder of the project.
-            stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
-            self._add_edits([Put(unit, part, again=True) for unit, part in stale.items()])
-        release = replace(self._release, failure=failure, relapse=relapse, is_partly_undone=bool(stuck))
+        verdicts = list(self._comeback.verdicts())
+        relapses = [one for one in verdicts if one is not None]
+        if forward := self._go_forward(relapses):
+            return forward
+        if None in verdicts or (not relapses and self._awaits_old_ports()):
+            return self._step()
+        # A restart brings the old files back into volumes that are synchronized with a folder of the project.
+        stale = synced.restarts(facts.new, facts.old, facts.seen, self._progress, self._release.began)
+        self._add_edits([Put(unit, part, again=True) for unit, part in stale.items()])
+        relapse = relapses[0].reason if relapses else ""
+        self._amend_release(replace(self._release, relapse=relapse, due_jobs=self._due_after_rollback()))
+        return self._end()
+
+    def _end_partial_rollback(self, stuck: Sequence[str]) -> Step:
+        """End a release of which some parts keep their new version, unless all of it goes forward."""
+        rollouts = ((name, self._facts.seen[name].rollout) for name in stuck)
+        relapses = [self._comeback.of_unit(name, name, last.reason if last else "") for name, last in rollouts]
+        if forward := self._go_forward(relapses):
+            return forward
+        failure = f"{self._release.failure}; the rollback of {', '.join(stuck[:5])} {ROLLBACK_STOPPED}"
+        release = replace(self._release, failure=failure, relapse=relapses[0].reason, is_partly_undone=True)
         self._amend_release(replace(release, due_jobs=self._due_after_rollback()))
         return self._end()
+
+    @cached_property
+    def _comeback(self) -> Comeback:
+        facts = self._facts
+        describe = partial(wording.about_unit, facts.application, self._record)
+        return Comeback(self._record, facts.old, facts.new, facts.seen, self._now, describe)
+
+    def _go_forward(self, relapses: Iterable[Relapse]) -> Step | None:
+        """Return the step that puts the new version back, if one of the relapses is a reason for that."""
+        relapse = _way_forward.reason_among(relapses, self._deployment)
+        if relapse is None or self._release.retried:
+            return None
+        for name in unreturned(self._progress):
+            self._note_job(name)
+        if self._deployment.second_try is None:
+            return None
+        self._amend_release(replace(self._release, due_jobs=self._due_after_going_forward()))
+        return Step(_way_forward.begun(self._step().record, relapse, self._facts.old, self._facts.new))
+
+    def _note_job(self, name: str) -> None:
+        """If a part is a job that has been started, record what has become of that run."""
+        second_try = self._deployment.second_try
+        if second_try is not None and name in second_try.jobs:
+            second_try = _way_forward.after_job(second_try, name, self._facts.seen[name], self._facts.new)
+            self._deployment = replace(self._deployment, second_try=second_try)
 
     def _due_after_rollback(self) -> tuple[str, ...]:
         """Return the units of the jobs that have prepared a service which this release has restarted."""
@@ -89,28 +122,14 @@ class RollbackTurn(Turn):
         due = _setup_jobs.find(facts.old, facts.new, restarted, facts.seen, is_return=True)
         return tuple(unit for job in due if not due[job].keepers for unit in facts.old.parts[job].units)
 
-    def _due_after_second_try(self) -> tuple[str, ...]:
-        """Return the units of the jobs that have run already, for a service that the second try replaces again."""
+    def _due_after_going_forward(self) -> tuple[str, ...]:
+        """Return the units of the jobs that have run already, for a service that is replaced once more."""
         facts = self._facts
         assert self._deployment.second_try is not None
         returned = [name for name, part in facts.new.parts.items() if facts.seen[name].differs(part)]
         due = _setup_jobs.find(facts.new, facts.old, returned, facts.seen, is_return=True)
         jobs = (job for job in self._deployment.second_try.jobs if job in due and not due[job].keepers)
         return tuple(unit for job in jobs for unit in facts.new.parts[job].units)
-
-    def _needs_second_try(self) -> bool:
-        """Return whether two exits have failed the release, and the old version of that part has exited, too."""
-        second_try = self._deployment.second_try
-        if second_try is None or self._release.retried or self._deployment.is_canceled:
-            return False
-        old = self._facts.old.parts
-        name = second_try.part
-        former = _predecessors.predecessor(name, self._facts.new, self._facts.old) or name
-        if former not in old:
-            return False
-        calm = calm_since(self._excuses.possible_causes(name), 0.0)
-        runs = self._facts.seen[former].runs.values()
-        return any(_second_try.has_exited_again(run, old[former].hash, calm) for run in runs)
 
     def _is_migrating(self) -> bool:
         """Return whether a part's new version is at work, unless that is why the release has failed."""

@@ -19,7 +19,7 @@ PHASE_TRANSITIONS: dict[Phase | None, tuple[Phase | None, ...]] = {
     Phase.FETCHING: (Phase.ROLLING, Phase.PRUNING, Phase.RETURNING, None, Phase.REMOVING),
     Phase.ROLLING: (Phase.PRUNING, Phase.RETURNING, Phase.REMOVING),
     Phase.PRUNING: (None, Phase.REMOVING),
-    # The next release may take over from a rollback, and so may the second try of the same one.
+    # The next release may take over from a rollback, and so may the same one if it goes forward.
     Phase.RETURNING: (None, Phase.FETCHING, Phase.REMOVING),
     # A removal ends with the deletion of the record.
     Phase.REMOVING: (),

@@ -39,7 +39,13 @@ def noted(record: AppRecord, live: Contents, new: Contents) -> AppRecord:
     if release.cause is None or not release.cause.rejects_images or release.is_proven:
         return record
     ending = "was canceled" if release.cause is Cause.CANCELED else "has failed"
-    images = suspects(live.by_name(), new.by_name(), release.culprit)
+    return with_suspects(record, live, new, release.culprit, ending)
+
+
+def with_suspects(record: AppRecord, live: Contents, new: Contents, culprit: str, ending: str) -> AppRecord:
+    """The record with the images that a failure of ``culprit`` counts against.  ``ending`` tells the release's fate."""
+    release = record.releases[-1]
+    images = suspects(live.by_name(), new.by_name(), culprit)
     older = [pair for pair in record.failed_images if pair[0] not in images]
     added = [(image, f"release {release.number} had it, and {ending}") for image in images]
     return replace(record, failed_images=tuple(older + added)[-_KEPT:])

@@ -190,7 +190,8 @@ class Release(Record, frozen=True, omit_defaults=True):
     before: Moment | None = None
     backed_up: str = ""  # the id of the backup that was made for it
     undoes: int = 0  # of a rollback with data: the release from before which it has the data
-    relapse: str = ""  # it has failed, and this is how the live release fails, until that recovers
+    #: How the live release fails, until it recovers: after the rollback of this one, or although this one is live.
+    relapse: str = ""
     reading: Reading | None = None
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended, because they outlasted its deadline
     clone_of: str = ""  # of a clone's first release: the application in which it was live
@@ -210,8 +211,10 @@ class Release(Record, frozen=True, omit_defaults=True):
     cut_starts: tuple[str, ...] = ()
     #: The parts whose old runs it has stopped early, because they had stopped answering.  Those hosts drop them, too.
     hung: tuple[str, ...] = ()
-    #: The part for which it was tried a second time; see ``_second_try.py``.
+    #: It has gone forward, because the old version of this part did not come back; see ``_way_forward.py``.
     retried: str = ""
+    #: Why it had failed then, and how the old version has.  Hosts before 0.12.0 drop it.
+    detour: tuple[str, str] | None = None
     #: The units of the jobs whose work its rollback has lost; see ``_setup_jobs.py``.  Those hosts drop them, too.
     due_jobs: tuple[str, ...] = ()
     #: The setup jobs without which it has gone on, each with the reason of its failure.  Those hosts drop them, too.
@@ -319,7 +322,7 @@ class BackupSchedule(Record, frozen=True, omit_defaults=True):
 
 
 class SecondTry(Record, frozen=True):
-    """The part whose two exits have failed a release, and the jobs that had been started by then."""
+    """The part that has failed a release, and the jobs that do not run again if the release goes forward."""
 
     part: str
     jobs: tuple[str, ...] = ()
@@ -372,7 +375,7 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     obstacles: dict[str, str] = {}
     #: The parts whose starts go on after their deadline.
     overdue: tuple[str, ...] = ()
-    #: It is set when the release may get a second try, and stays during that.
+    #: It is set when the release may go forward after its rollback, and stays while it does.
     second_try: SecondTry | None = None
     #: The jobs that run after the services that they prepare, each with the units that are yet to get their new run.
     repeats: dict[str, tuple[str, ...]] = {}

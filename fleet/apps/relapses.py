@@ -5,52 +5,150 @@ It may not: the failed one may have migrated the data.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from .._graph import reachable
+from ..causes import Cause
+from ..deploy._replacement import calm_since, has_failed_visitors
 from ..deploy.health import Run, settling_time
+from ..records.units import Served
 from ..storage.snapshots import KEPT_S
+from ..volumes import databases
+from ._predecessors import predecessor
 from .parts import Seen
 from .records import AppRecord, Contents, Part, Progress
+from .replicas import instance_spec
 
-#: The most seconds for which a service is watched after its return, or after that of one that it depends on.
+#: The most seconds for which a service is watched after its return, unless it is still starting.
 WATCH_S = 30.0
+#: How a release fails whose containers look well.
+SITE_IS_DOWN = "its site answers only with errors, or not at all"
+#: The causes of failures that would hit any version.
+_OF_THE_CLUSTER = (Cause.MACHINE, Cause.PLACEMENT, Cause.NETWORK, Cause.STORAGE)
 
 
-def find(
-    live: Contents,
-    seen: Mapping[str, Seen],
-    progress: Mapping[str, Progress],
-    now: float,
-    describe: Callable[[str, str], str] = "{}: {}".format,
-) -> str | None:
-    """How a service fails that has got its old file back; empty if none does, None while that is open.
+class Relapse(NamedTuple):
+    """A way in which the live release fails after a rollback."""
 
-    ``describe`` joins a unit and its reason.
-    """
-    has_data = any(one.writes for one in seen.values())
-    verdicts = []
-    for name, own in sorted(progress.items()):
-        part, one = live.parts.get(name), seen[name]
-        if part is None or part.is_job or one.is_foreign:
-            continue
-        returned = max([own.since, *(progress[first].since for first in part.after if first in progress)])
-        for unit in part.units:
-            if (run := one.runs.get(unit)) is None or not run.is_launched or run.state.unplaced:
+    #: The part that fails. It is empty if only the site does.
+    part: str
+    reason: str
+    #: It worked before the failed release, and neither the cluster nor a service that it needs explains its failure.
+    is_due_to_release: bool
+    #: No visitor needs it.
+    is_of_worker: bool = False
+
+
+class Comeback:
+    """Judges the old services in one step of a rollback. ``describe`` joins a unit and its reason."""
+
+    def __init__(
+        self,
+        record: AppRecord,
+        live: Contents,
+        failed: Contents,
+        seen: Mapping[str, Seen],
+        now: float,
+        describe: Callable[[str, str], str],
+    ) -> None:
+        assert record.deployment is not None
+        self._began = record.releases[-1].began
+        self._progress: Mapping[str, Progress] = record.deployment.progress
+        self._parts = live.parts
+        self._seen = seen
+        self._now = now
+        self._describe = describe
+        #: The services that worked before the release, and that it was to replace, by their old names.
+        replaces = record.deployment.replaces
+        self._worked = {predecessor(name, failed, live) or name: served for name, served in replaces.items()}
+        #: When the rollback last changed something. A run that it has never touched may be broken by the data, too.
+        self.since = max((one.since for one in self._progress.values()), default=self._began)
+
+    def exits(self) -> Iterator[Relapse]:
+        """Yield the old services that plainly exit. That is known before the rest of the rollback is done."""
+        for name, unit, run in self._old_runs():
+            if run.state.crashes and self._keeps_exiting(name, run):
+                yield self.of_unit(name, unit, run.state.reason)
+
+    def verdicts(self) -> Iterator[Relapse | None]:
+        """Yield the old services that fail once all are returned, and None for each unit of which that is not known."""
+        has_data = any(one.writes for one in self._seen.values())
+        for name, unit, run in self._old_runs():
+            part = self._parts[name]
+            is_closed = not set(self._worked.get(name, Served()).routes).isdisjoint(run.closed_routes or ())
+            if run.state.well and not is_closed:
+                if _is_new(run, part, has_data, self._now) and self._waited_s(name) < WATCH_S:
+                    yield None
+            elif self._is_lost(name, unit, run):
+                yield self.of_unit(name, unit, "it does not listen" if run.state.well else run.state.reason)
+            elif run.is_placed and not run.is_held and (name in self._worked or self._waited_s(name) < WATCH_S):
+                yield None
+
+    def of_unit(self, name: str, unit: str, reason: str) -> Relapse:
+        """Return the relapse of a part's unit."""
+        runs = self._seen[name].runs.values()
+        is_own = not any(run.state.cause in _OF_THE_CLUSTER for run in runs if not run.state.well)
+        is_due_to_release = name in self._worked and is_own and self._calm_since(name) < math.inf
+        return Relapse(name, self._describe(unit, reason), is_due_to_release, self._worked.get(name) == Served())
+
+    def of_site(self, has_answered_before: bool) -> Relapse:
+        """Return the relapse of a site that does not answer."""
+        is_calm = all(self._calm_since(name) < math.inf for name in self._worked if name in self._parts)
+        return Relapse("", SITE_IS_DOWN, has_answered_before and is_calm)
+
+    def _old_runs(self) -> Iterator[tuple[str, str, Run]]:
+        """Yield the part, name and state of each watched unit that is to run with its old file."""
+        for name in sorted({*self._progress, *self._worked} if self._progress else ()):
+            part = self._parts.get(name)
+            if part is None or part.is_job or self._seen[name].is_foreign:
                 continue
-            if run.state.well:
-                verdicts.append(None if _is_new(run, part, has_data, now) and now - returned < WATCH_S else "")
-            elif now - returned >= WATCH_S or (returned == own.since and (run.state.failed or run.state.is_looping)):
-                verdicts.append(describe(unit, run.state.reason) if run.is_ailing else "")
-            else:
-                verdicts.append("" if run.is_held or not run.is_placed else None)
-    return next(filter(None, verdicts), None if None in verdicts else "")
+            for unit in part.units:
+                run = self._seen[name].runs.get(unit)
+                if run is not None and run.is_launched and not run.state.unplaced and run.state.version == part.hash:
+                    yield name, unit, run
+
+    def _keeps_exiting(self, name: str, run: Run) -> bool:
+        """Return whether a unit has exited for good, or twice since the services that it needs are ready."""
+        return (run.has_ended and run.state.failed) or has_failed_visitors(run.state, self._calm_since(name))
+
+    def _is_lost(self, name: str, unit: str, run: Run) -> bool:
+        """Return whether a unit that does not work has had its time. One that is merely starting gets its deadline."""
+        if self._keeps_exiting(name, run):
+            return True
+        if name not in self._worked:
+            return run.is_ailing and (run.state.is_looping or self._waited_s(name) >= WATCH_S)
+        rollout = self._seen[name].rollout
+        is_given_up = rollout is not None and rollout.goal == run.state.version and unit in rollout.failed
+        has_missed_deadline = is_given_up and not run.state.crashes
+        is_starting = not (run.is_troubled or has_missed_deadline) and self._calm_since(name) < math.inf
+        return self._waited_s(name) >= (self._parts[name].policy.deadline if is_starting else WATCH_S)
+
+    def _waited_s(self, name: str) -> float:
+        """Return for how long a part has had the chance to work. That begins anew when a dependency has recovered."""
+        calm = self._calm_since(name)
+        return self._now - (max(self.since, calm) if calm < math.inf else self.since)
+
+    def _calm_since(self, name: str) -> float:
+        """Return from when a part's failures are its own: its dependencies are ready, and the databases, too."""
+        needed = set(reachable(name, lambda other: self._parts[other].after))
+        if not self._is_database(name):  # Many files do not declare that dependency.
+            needed.update(filter(self._is_database, self._parts))
+        services = (other for other in needed - {name} if not self._parts[other].is_job)
+        states = (run.state for other in services for run in self._seen[other].runs.values() if run.is_launched)
+        return max(self._began, calm_since(states, 0.0))
+
+    def _is_database(self, name: str) -> bool:
+        part = self._parts[name]
+        return part.has_image and bool(databases.written(instance_spec(name, part.content)))
 
 
 def is_open(record: AppRecord) -> bool:
-    """Whether the live release has failed after a rollback, and has not been seen to recover."""
-    return record.deployment is None and any(one.relapse and one.number > record.current for one in record.releases)
+    """Whether the live release has failed after a rollback, or in spite of one, and has not been seen to recover."""
+    return record.deployment is None and any(one.relapse and one.number >= record.current for one in record.releases)
 
 
 def after_recovery(record: AppRecord, live: Contents, seen: Mapping[str, Seen], now: float) -> AppRecord:
@@ -63,7 +161,7 @@ def after_recovery(record: AppRecord, live: Contents, seen: Mapping[str, Seen], 
     is_well = bool(started) and all(run.state.well and now - run.state.since >= WATCH_S for run in started)
     if not is_well and now < record.releases[-1].ended + KEPT_S:
         return record
-    releases = tuple(replace(one, relapse="") if one.number > record.current else one for one in record.releases)
+    releases = tuple(replace(one, relapse="") if one.number >= record.current else one for one in record.releases)
     return replace(record, releases=releases)
 
 

@@ -7,7 +7,8 @@ what to undo if it fails.
 A *part* is one unit file of the application: a service, a template with its instances, a job or a timer. A release goes
 through three phases. In ``FETCHING`` it pulls images and takes snapshots, in ``ROLLING`` it starts or updates the parts
 in the order of their dependencies, and in ``PRUNING`` it is live and destroys the parts that it no longer has. After a
-failure, ``RETURNING`` rolls the changes back. ``REMOVING`` destroys the whole application.
+failure, ``RETURNING`` rolls the changes back; if the old version does not come back, the release begins once more, and
+goes live in any case (``_way_forward.py``). ``REMOVING`` destroys the whole application.
 ``_release_states.py`` has the tables of transitions between these phases, and between the stages of a part.
 """
 
@@ -21,7 +22,6 @@ from msgspec.structs import replace
 from ..causes import Cause, cause_of_pull
 from ..deploy._replacement import (
     CALM_S,
-    HELD_EXITS,
     LOOP_RESTARTS,
     Action,
     Evidence,
@@ -40,13 +40,13 @@ from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import _predecessors, _second_try, failed_images, maintenance, readiness, release_backups, replicas, wording
+from . import _predecessors, _way_forward, failed_images, maintenance, readiness, release_backups, replicas, wording
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
 from .data_jobs import release_backup_unit
 from .parts import Seen, dependents_first
 from .records import AppRecord, Change, MaintenancePlan, Moment, Part, PendingBackup, Phase, Progress, Stage
-from .release_edits import Delete, Edit, Halt, Put, Roll, Unblock, needs_rollout, start_edits
+from .release_edits import Delete, Edit, Halt, Put, Roll, Unblock, needs_rollout, start_edits, unjudged_edits
 from .release_history import fail, finish, with_snapshots
 
 __all__ = ["Facts", "Step", "is_at_work", "step"]
@@ -80,9 +80,11 @@ def step(record: AppRecord, facts: Facts) -> Step:
         decided = _Turn(record, facts).take()
     except ReleaseFailure as failure:
         why = wording.about_unit(facts.application, record, failure.unit, failure.why)
-        part = names.parse(failure.unit).template or failure.unit if failure.is_early else ""
-        failed = _second_try.offered(record, part, facts.new) if part else record
-        decided = Step(fail(failed, why, failure.unit, failure.cause))
+        if record.releases[-1].retried:
+            decided = Step(_way_forward.failing(record, why, failure.unit, failure.cause, facts.old, facts.new))
+        else:
+            failed = _way_forward.offered(record, failure.unit, failure.cause, facts.new)
+            decided = Step(fail(failed, why, failure.unit, failure.cause))
     if decided.record is None or decided.record == record or not facts.new.parts:
         return decided
     updated = maintenance.after_step(record, decided.record, facts.new)
@@ -96,6 +98,8 @@ class _Turn(RollbackTurn):
         """Decide the step, according to the phase of the deployment."""
         self._note_overdue_starts()
         match self._deployment.phase:
+            case Phase.FETCHING | Phase.ROLLING if self._release.relapse:
+                return self._start_the_rest()
             case Phase.FETCHING:
                 return self._fetch()
             case Phase.ROLLING:
@@ -404,6 +408,34 @@ class _Turn(RollbackTurn):
             return self._step()
         if self._awaits_replaced_runs():
             return self._step()
+        return self._go_live()
+
+    def _start_the_rest(self) -> Step:
+        """Give the remaining parts their new files without judging them, because the release has no way back.
+
+        The scheduler still starts each unit after its dependencies. Then the release becomes the live one.
+        """
+        waits = self._deployment.waits
+        started = (Stage.STARTED, Stage.UP, Stage.DONE)
+        self._deployment = replace(self._deployment, phase=Phase.ROLLING)
+        rest = [name for name in waits if self._stage(name) not in started]
+        for name in rest:
+            seen = self._facts.seen[name]
+            if any(self._stage(first) not in started for first in waits[name]):
+                continue
+            if seen.is_foreign:
+                self._progress[name] = Progress(Stage.STARTED, self._now)
+            elif seen.active is not None or self._stage(name) is Stage.ROLLING:  # A rollout would judge it.
+                self._edit_part(name, [Halt(name)], Stage.BEGUN, Stage.BEGUN)
+            elif self._acquire_storage(name):
+                self._advance(name)
+        if rest:
+            return self._step()
+        self._progress |= dict.fromkeys(waits, Progress(Stage.DONE, self._now))
+        return self._go_live()
+
+    def _go_live(self) -> Step:
+        """Make the release the live one, and begin the pruning phase."""
         self._record = replace(self._record, current=self._release.number)
         self._deployment = replace(self._deployment, phase=Phase.PRUNING)
         return self._step()
@@ -487,7 +519,7 @@ class _Turn(RollbackTurn):
         surplus = seen.surplus(part)
         if surplus:
             self._edit_part(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
-        elif needs_rollout(name, part, seen):
+        elif needs_rollout(name, part, seen) and not self._release.retried:
             # Behind the maintenance page, a canary would get no request, and keep the site closed.
             skips_canaries = self._release.is_proven or self._deployment.maintenance is not None
             policy = replace(part.policy, canary=0) if skips_canaries else part.policy
@@ -498,6 +530,8 @@ class _Turn(RollbackTurn):
             repeats = self._deployment.repeats.get(name, ())
             stopped = self._deployment.stopped
             edits = start_edits(name, part, seen, self._skips_run(name), not has_rolled, stopped, repeats)
+            if self._release.retried:
+                edits = unjudged_edits(part, seen, edits)
             reached = Stage.UP if has_rolled and not edits else Stage.STARTED
             self._edit_part(name, edits, Stage.ROLLING if has_rolled else Stage.BEGUN, reached)
             if repeats:
@@ -600,11 +634,7 @@ class _Turn(RollbackTurn):
         terms = Replacement(
             self._now, monitor_s, math.inf, awaits_work=True, restarts_max=restarts_max, counts_from=counts_from
         )
-        if self._release.retried:
-            return (
-                replace_field(terms, restarts_max=restarts_max - HELD_EXITS) if name == self._release.retried else terms
-            )
-        if run is None or not run.state.crashes or _OWN_LIMIT in parts[name].content:
+        if self._release.retried or run is None or not run.state.crashes or _OWN_LIMIT in parts[name].content:
             return terms
         former = _predecessors.predecessor(name, facts.new, facts.old)
         if unit not in facts.held and not (former and any(one in facts.held for one in facts.seen[former].runs)):
@@ -631,7 +661,7 @@ class _Turn(RollbackTurn):
         action, reason = advance(terms, old, run.state, self._now)
         if action is Action.GO_BACK:
             if not run.state.failed and has_failed_visitors(run.state, terms.calm_since):
-                raise ReleaseFailure(unit, f"{reason}; {_ABOUT_TWO_EXITS}", run.state.cause, is_early=True)
+                raise ReleaseFailure(unit, f"{reason}; {_ABOUT_TWO_EXITS}", run.state.cause)
             raise ReleaseFailure(unit, reason, run.state.cause)
         if action is Action.STOP_OLD:
             self._end_hang(unit)
@@ -659,8 +689,8 @@ class _Turn(RollbackTurn):
     def _skips_run(self, name: str) -> bool:
         """Return whether a part is a job that gets its new file without being run.
 
-        That is so if this version of the job has been deployed before, as in a rollback or a second try, or if it runs
-        only when a timer or another unit starts it.
+        That is so if this version of the job has been deployed before, as in a rollback or on the way forward, or if it
+        runs only when a timer or another unit starts it.
         """
         part = self._facts.new.parts[name]
         is_inherited = name in self._deployment.inherited and part == self._facts.old.parts.get(name)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, replace
 
 from ..records import Desired, RolloutPolicy
 from .parts import Seen
@@ -19,6 +19,7 @@ class Put:
     desired: Desired | None = None  # None: as it is
     again: bool = False  # as a new run
     is_skipped: bool = False  # that run of the job counts as completed, and does not take place
+    stops_first: bool = False  # an overlap ends, so that the new run is neither on trial nor beside another
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +89,15 @@ def stop_edits(name: str, part: Part, seen: Seen) -> list[Edit]:
     units = dict.fromkeys([*stale_units(part, seen), name])
     return [
         Put(unit, part, Desired.LOADED if unit in seen.runs and seen.runs[unit].is_launched else None) for unit in units
+    ]
+
+
+def unjudged_edits(part: Part, seen: Seen, edits: Iterable[Edit]) -> list[Edit]:
+    """The edits of a part, changed so that its stale units are replaced at once, as Compose does it."""
+    stale = set() if part.is_job else set(stale_units(part, seen))
+    return [
+        replace(edit, again=True, stops_first=True) if isinstance(edit, Put) and edit.unit in stale else edit
+        for edit in edits
     ]
 
 

@@ -27,6 +27,9 @@ def of_app(name: str, record: AppRecord, now: float) -> tuple[Trouble, float | N
         return _overdue(name, record.releases[-1], record.deployment.overdue[0]), None
     if record.window is not None and maintenance.is_left_open(record):
         return left_open(name, record, record.window, now), None
+    newest = record.releases[-1]
+    if not newest.failure and (newest.relapse or (newest.retried and not newest.ended)):
+        return _without_way_back(name, record, now), None
     settled = [
         one for one in record.releases if one.is_given_up or (not one.is_canceled and (one.failure or one.ended))
     ]
@@ -72,6 +75,28 @@ def _overdue(name: str, release: Release, part: str) -> Trouble:
         remedy=f"Let it finish if its log shows progress. {ROLLBACK_RISK}",
         fix=argosy("app", "rollback", name),
         details=argosy("app", "logs", name),
+    )
+
+
+def _without_way_back(name: str, record: AppRecord, now: float) -> Trouble:
+    """The trouble of a release that is not rolled back although it fails, or that is on its way forward."""
+    release = record.releases[-1]
+    remedy, fix = way_back.advice(name, record, now)
+    state = "is live, but does not work" if release.ended else "is put back, because the old version does not come back"
+    return Trouble(
+        id=id_of(Kind.RELEASE_FAILED, name, str(release.number), "kept"),
+        kind=Kind.RELEASE_FAILED,
+        severity=Severity.CRITICAL,
+        subject=Subject.APP,
+        name=name,
+        app=name,
+        summary=release.with_commit(f"release {release.number} of {name} {state}"),
+        reason=release.relapse or "; ".join(release.detour or ()),
+        alert_reason="no version of the application is known to work with its data",
+        since=release.ended or None,
+        remedy=remedy,
+        fix=fix,
+        details=argosy("app", "status", name),
     )
 
 

@@ -262,6 +262,8 @@ def _put(
         granted_replicas=None,
         is_superseded=before.is_superseded and edit.desired is Desired.LOADED,
     )
+    if edit.stops_first:
+        record = _overlap.stopped_first(record)
     steps = [commands.put(key_of(UNITS, unit), record.dump())]
     if exists and before.hash != part.hash and not names.parse(unit).template:
         versions = with_version(known, unit, part.hash, part.content, now)

@@ -230,7 +230,7 @@ class ReleaseRow(Struct):
     backup: str = ""  # that it has restored
     undoes: int | None = None  # of a rollback with data: the release from before which it has the data
     warning: str = ""  # about the backup and snapshots that it was to take, and the setup jobs that have failed
-    relapse: str = ""  # how the live release has failed after this one was rolled back
+    relapse: str = ""  # how the live release fails: after this one was rolled back, or although this one is live
     interrupted: tuple[str, ...] = ()  # the jobs whose runs it has ended
     rehearsal: int | None = None  # that it has passed
     cause: Cause | None = None  # of its failure, unless a host before 0.6.0 has recorded that
@@ -241,7 +241,7 @@ class ReleaseRow(Struct):
     summary: tuple[str, ...] = ()  # its changes in the words of the project's files, unless it is older than 0.8.0
     cut_starts: tuple[str, ...] = ()  # the services whose new versions it has stopped while they were still starting
     hung: tuple[str, ...] = ()  # the services whose old versions it has stopped early, because they answered nothing
-    retried: str = ""  # the service for which it was tried a second time, because the old version exited too
+    retried: str = ""  # the service whose old version did not come back, so that this release was put back
     due_jobs: tuple[str, ...] = ()  # the jobs that it has not run again, although its rollback has lost their work
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import math
-import re
 from copy import deepcopy
 from dataclasses import replace
+from itertools import groupby
 
 import msgspec
 import pytest
@@ -26,6 +26,10 @@ __all__ = ["trial"]
 def afflict(trial, change):
     """Change each start of the subject that has the new version."""
     trial.programs.observers.append(lambda program: change(program) if program in trial.new_programs else None)
+
+
+def flat(report):
+    return " ".join(report.output.split())
 
 
 def life_s(trial):
@@ -230,14 +234,14 @@ def convert_in_stages(trial, stages):
 
 
 @given("release-proxy-no_fault")
-def test_an_upgrade_gets_its_other_restarts_if_the_old_version_exits_too_and_no_job_runs_again(trial):
+def test_an_upgrade_goes_forward_if_the_old_version_exits_too_and_no_job_runs_again(trial):
     trial.project.services["job"] = trial.project.services["worker"] | {"restart": "no", "volumes": []}
     trial.project.services["web"]["depends_on"]["job"] = {"condition": "service_completed_successfully"}
     trial.programs.site = replace(trial.site, services=(*trial.site.services, Service("job", is_job=True)))
     convert_in_stages(trial, 2)
     report = release(trial)
     assert report.status == 0 and versions(trial) == [NEW], report.output
-    assert "rest of its restarts" in report.output and "max_attempts" in report.output
+    assert "was put back" in flat(report) and "max_attempts" in report.output
     assert sum(program.service.name == "job" for program in trial.programs.all) == 1
     assert not has_failed_a_request(trial)
     assert [row["state"] for row in json.loads(trial.command("app", "releases", APP, "--json").output)].count(
@@ -251,7 +255,7 @@ def test_an_upgrade_gets_its_other_restarts_if_the_old_version_exits_too_and_no_
     [(False, "1ms", "cache job cache cache"), (False, "60s", "cache cache cache job"), (True, "1ms", "cache job")],
     ids=["emptied-again", "not-run-before", "not-rolled-back"],
 )
-def test_a_second_try_names_a_job_if_it_empties_its_service_again(trial, is_gate, monitor, expected):
+def test_going_forward_names_a_job_if_it_empties_its_service_again(trial, is_gate, monitor, expected):
     services = trial.project.services
     services["cache"] = deepcopy(services["worker"]) | {"volumes": [], "depends_on": {}}
     services["cache"]["deploy"]["update_config"] = {"monitor": monitor}
@@ -265,24 +269,26 @@ def test_a_second_try_names_a_job_if_it_empties_its_service_again(trial, is_gate
     trial.project.set_variable("cache", "VERSION", NEW)
     convert_in_stages(trial, 2)
     report = release(trial)
-    assert report.status == 0 and "rest of its restarts" in report.output, report.output
+    assert report.status == 0 and "was put back" in flat(report), report.output
     starts = [program.service.name for program in trial.programs.all if program.service in added]
     assert starts == ["cache", "job", *expected.split()]
     assert ("'argosy unit restart shop-job" in report.output) == (starts[-1] == "cache")
 
 
 @given("release-proxy-no_fault")
-def test_a_second_try_that_fails_puts_the_old_version_back_for_good(trial):
+def test_a_release_that_has_gone_forward_stays_although_it_fails(trial):
     convert_in_stages(trial, 100)
     report = release(trial)
-    trial.world.run(600)
-    assert report.status and re.search("failed again.*max_attempts", report.output), report.output
-    assert len(trial.new_programs) <= 2 + 4
-    assert [one for one in trial.programs.all if one.service is trial.subject][-1].version == OLD
+    trial.world.run(200)
+    assert report.status and "is live, but does not work" in flat(report), report.output
+    versions_in_turn = [
+        version for version, _ in groupby(one.version for one in trial.programs.all if one.service is trial.subject)
+    ]
+    assert versions_in_turn == [OLD, NEW, OLD, NEW]
 
 
 @given("release-proxy-no_fault")
-def test_there_is_no_second_try_if_the_old_version_works(trial):
+def test_no_release_goes_forward_if_the_old_version_works(trial):
     convert_in_stages(trial, math.inf)
     report = release(trial)
     assert report.status and "two exits" in report.output and "max_attempts" in report.output
@@ -290,7 +296,7 @@ def test_there_is_no_second_try_if_the_old_version_works(trial):
 
 
 @given("release-proxy-no_fault")
-def test_there_is_no_second_try_after_a_person_has_asked_for_the_rollback(trial):
+def test_no_release_goes_forward_after_a_person_has_asked_for_the_rollback(trial):
     convert_in_stages(trial, 2)
     release(trial, "--no-block").require_success()
     trial.world.run_until(lambda: len(trial.new_programs) > 1 and trial.new_programs[1].has_exited, 60)

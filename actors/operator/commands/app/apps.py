@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import prefix_end
 from fleet._url_passwords import without_password
-from fleet.apps import _setup_jobs, maintenance, release_backups, remembered, way_back
+from fleet.apps import _setup_jobs, _way_forward, maintenance, release_backups, remembered, way_back
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.records import (
     APPS,
@@ -25,6 +25,7 @@ from fleet.apps.records import (
     Release,
     release_key,
 )
+from fleet.apps.relapses import SITE_IS_DOWN
 from fleet.apps.release_history import trimmed
 from fleet.apps.remembered import REMEMBERED, REMEMBERED_MAX
 from fleet.backups import tasks
@@ -171,7 +172,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         token=token,
     )
     status.clone_of, status.expires = row.clone_of, row.expires
-    if record.releases[-1].failure and record.current and not row.clone_of:
+    if (record.releases[-1].failure or record.releases[-1].relapse) and record.current and not row.clone_of:
         status.way_back = "{}: '{}'".format(*way_back.advice(name, record, call.wall()))
     status.maintenance = record.window
     if record.window is not None:
@@ -277,7 +278,7 @@ def _releases(name: str, record: AppRecord) -> list[ReleaseRow]:
 
 def _warning(name: str, release: Release) -> str:
     found = (_about_backup(release), _about_snapshots(release), _setup_jobs.about_failures(name, release))
-    return "; ".join(filter(None, found))
+    return "; ".join(filter(None, (*found, _way_forward.about_detour(release))))
 
 
 def _about_backup(release: Release) -> str:
@@ -318,7 +319,11 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
         state = "stopped" if is_stopped else "degraded"
         detail = ", ".join(f"{r.unit}: {r.state}" for r in ailing[:3])
         if newest.relapse and not is_stopped:
-            detail += f"; it has been failing since release {newest.number} was rolled back"
+            event = "was rolled back" if newest.failure else "went live"
+            detail += f"; it has been failing since release {newest.number} {event}"
+    elif newest.relapse == SITE_IS_DOWN:
+        state = "degraded"
+        detail = SITE_IS_DOWN
     else:
         state = "running" if record.window is None else "maintenance"
     if record.window is not None and state != "maintenance":
