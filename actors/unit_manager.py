@@ -280,6 +280,8 @@ class UnitManager(Actor):
         new = message.placement
         self.placement = new
         self._status.assigned = new
+        if new is not None:
+            self._withdrawal.is_superseded = new.is_superseded
         if self.workload.link is Link.UNOPENED:
             if new is not None:
                 self._load(new)

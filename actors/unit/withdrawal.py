@@ -50,6 +50,8 @@ class Withdrawal:
         self._status = status
         self._on_end = on_end
         self._number = 0  # of the withdrawal in progress
+        #: The unit's service goes on under another name, so nobody waits while its last requests finish.
+        self.is_superseded = False
 
     @property
     def is_active(self) -> bool:
@@ -71,6 +73,8 @@ class Withdrawal:
         number = self._status.withdrawal = int(self._context.ports.rng.token()[:12], 16) + 1
         endpoint = self._status.endpoint(spec) if has_traffic else None
         delay = withdrawal.delay_of(spec, has_network)
+        if self.is_superseded and spec.withdraw_delay is None and not spec.routes:  # No ingress counts its requests.
+            delay = IN_FLIGHT_S
         if pod and has_traffic:
             seconds = delay + withdrawal.CONFIRM_S_MAX + _FINISHES_S_MAX
             self._context.machine.offer(WithdrawsInPod(pod, self._context.unit, seconds))

@@ -12,8 +12,9 @@ from .._graph import reachable
 from ..files.layout import writable_owners
 from ..scheduling import start_order
 from ..scheduling.start_order import Instance
-from ..unitfile import names
-from .differences import other_form
+from ..unitfile import dialect, names
+from . import _start_first
+from .differences import Version, other_form, written_changes
 from .records import Change, Contents, Part
 from .replicas import instance_spec
 
@@ -28,10 +29,20 @@ def predecessor(name: str, goal: Contents, other: Contents) -> str:
     return former if is_renamed and not goal.parts[name].is_job else ""
 
 
-def must_be_alone(name: str, part: Part) -> bool:
-    """Return whether a part is exclusive, or writes to a file. The scheduler keeps the users of a volume apart."""
+def must_be_alone(name: str, part: Part, former: Part) -> bool:
+    """Return whether a part may start only after its predecessor ``former`` has ended.
+
+    That is so if it is exclusive or writes to a file. The scheduler keeps the users of a volume apart. Otherwise the
+    service keeps the order of its other releases, unless it merely gains replicas: those get requests only when ready.
+    """
     spec = instance_spec(name, part.content)
-    return (spec.on_partition == "stop" and not spec.is_stop_implied) or bool(writable_owners(spec))
+    if (spec.on_partition == "stop" and not spec.is_stop_implied) or writable_owners(spec):
+        return True
+    if _start_first.is_concerned(spec) and not _start_first.declares_stop_first(spec, part.content):
+        return False
+    old = Version(spec.application, dialect.unmarked(former.content), spec.is_compose_service)
+    new = Version(spec.application, dialect.unmarked(part.content), spec.is_compose_service)
+    return not names.parse(name).is_template or bool(written_changes(old, new))
 
 
 def only_jobs(awaited: Callable[[str], Instance | None]) -> Callable[[str], Instance | None]:

@@ -242,11 +242,12 @@ class Turn:
         """
         facts = self._facts
         is_forward = self._goal_contents is facts.new
-        former = _predecessors.predecessor(name, self._goal_contents, facts.old if is_forward else facts.new)
+        leaving = facts.old if is_forward else facts.new
+        former = _predecessors.predecessor(name, self._goal_contents, leaving)
         if not former or former in self._givers.get(name, ()):
             return False
         runs = facts.seen[former].runs
-        if not _predecessors.must_be_alone(name, self._goal_contents.parts[name]):
+        if not _predecessors.must_be_alone(name, self._goal_contents.parts[name], leaving.parts[former]):
             free = [unit for unit, run in runs.items() if is_forward and not run.is_superseded]
             return not self._add_edits([Supersede(unit, is_on=True) for unit in free])
         if not is_forward:

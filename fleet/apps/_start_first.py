@@ -41,7 +41,7 @@ def choice_obstacle(application: str, spec: UnitSpec, content: str, is_default: 
     """Object if a file or an application has chosen to stop first. ``is_default`` is ``AppRecord.starts_first``."""
     if spec.update.order == START_FIRST:
         return ""
-    if _declares_stop_first(spec, content):
+    if declares_stop_first(spec, content):
         return "its file says so"
     if is_default:
         return ""
@@ -49,7 +49,8 @@ def choice_obstacle(application: str, spec: UnitSpec, content: str, is_default: 
     return f"{why}; '{command_for_order(application, START_FIRST)}' changes that"
 
 
-def _declares_stop_first(spec: UnitSpec, content: str) -> bool:
+def declares_stop_first(spec: UnitSpec, content: str) -> bool:
+    """Return whether a file asks to stop first, and does not merely leave that default in place."""
     settings = syntax.read(spec.name.full, content).settings if STOP_FIRST in content else []
     policies = [setting.value for setting in settings if (setting.section, setting.key) == ("X-Argosy", "Update")]
     return bool(policies) and STOP_FIRST in policies[-1]

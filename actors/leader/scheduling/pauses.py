@@ -143,7 +143,9 @@ def _put(view: View, spec: UnitSpec, pause: Pause, need: Need) -> list[Operation
 
 
 def _has_stand_in(view: View, spec: UnitSpec) -> bool:
-    return _is_served(view, (other for other in _instances(view, spec) if other != spec.name.full))
+    """Return whether another instance serves, and is not about to stop too."""
+    others = (other for other in _instances(view, spec) if other != spec.name.full and other in view.units)
+    return _is_served(view, (other for other in others if view.units[other].desired is Desired.LAUNCHED))
 
 
 def _is_due_back(view: View, spec: UnitSpec) -> bool:
@@ -234,6 +236,8 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
         return _pass_on(view, key, pause)
     if view.units[unit].desired is not Desired.LAUNCHED and not _is_due_back(view, spec):
         return [commands.delete(key)]
+    if _has_handed_over(view, unit):
+        return _moved(view, key, pause)
     if pause.machine in view.shutting_down and _runs_on(view, unit, pause.machine):
         return []  # The pause must not begin a second time.  The ingresses keep the limit themselves.
     if unit in refused and not _is_being_copied(view, spec, _SETTLE_S):
@@ -262,9 +266,21 @@ def _pass_on(view: View, key: bytes, pause: Pause) -> list[Operation]:
     successor = under_other_name(name_in(PAUSES, key))
     if not is_returning or pause.has_resumed or view.kept(PAUSES, successor) or _is_over(view, pause):
         return [commands.delete(key)]
-    return (
-        [commands.put(key_of(PAUSES, successor), pause.dump()), commands.delete(key)] if successor in view.specs else []
-    )
+    return _moved(view, key, pause) if successor in view.specs else []
+
+
+def _has_handed_over(view: View, unit: str) -> bool:
+    """Return whether a unit has been stopped, and its service has been started under the other name."""
+    successor = under_other_name(unit)
+    is_started = successor in view.specs and view.units[successor].desired is Desired.LAUNCHED
+    return is_started and view.units[unit].desired is not Desired.LAUNCHED
+
+
+def _moved(view: View, key: bytes, pause: Pause) -> list[Operation]:
+    """Return the writes with which a pause waits for the service under its other name, unless one does so already."""
+    successor = under_other_name(name_in(PAUSES, key))
+    puts = [] if view.kept(PAUSES, successor) else [commands.put(key_of(PAUSES, successor), pause.dump())]
+    return [*puts, commands.delete(key)]
 
 
 def _after_resuming(view: View, key: bytes, spec: UnitSpec, pause: Pause) -> list[Operation]:

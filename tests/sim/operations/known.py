@@ -1,4 +1,4 @@
-"""The combinations that have shown a fault, and those that still fail."""
+"""The combinations that have shown a fault."""
 
 #: The combination that shows each situation in which Argosy has once failed its users. All run before each merge.
 CASES = {
@@ -23,10 +23,6 @@ CASES = {
     "a drain starts an old replica": "drained_release-replicas-no_fault",
     "an idle pool keeps a site down": "release-proxy-idle_pool",
     "a release goes live on loopback": "release-unexposed-on_loopback",
-}
-#: The names of the combinations that are expected to fail, separated by spaces, by cause.
-FAILING: dict[str, str] = {
-    "A service behind a proxy that gains replicas overlaps with its old unit, and gets requests at once.": (
-        "new_replicas-unexposed-no_fault new_replicas-unexposed-exits_after_5s"
-    )
+    "a proxy meets both versions of a service that gains replicas": "new_replicas-unexposed-no_fault",
+    "a proxy meets a new replica that crashes": "new_replicas-unexposed-exits_after_5s",
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from .cluster import HOME
-from .known import CASES, FAILING
+from .known import CASES
 from .operations import OPERATIONS
 from .outcomes import Judge
 from .sites import APP
@@ -13,17 +13,11 @@ from .table import TABLE, covering
 from .trial import open_trial
 
 _SELECTED = covering(CASES.values())
-_CAUSES = {name: cause for cause, names in FAILING.items() for name in names.split()}
 _FURTHER = pytest.mark.thorough("Each pair of its values occurs in a combination that runs before each merge.")
 
 
-class RuleBroken(AssertionError):
-    """Only this counts as an expected failure, so that none hides a fault of the harness."""
-
-
 def _parameter(name, is_selected):
-    expected = [pytest.mark.xfail(reason=_CAUSES[name], raises=RuleBroken, strict=True)] if name in _CAUSES else []
-    return pytest.param(name, marks=expected + ([] if is_selected else [_FURTHER]))
+    return pytest.param(name, marks=[] if is_selected else [_FURTHER])
 
 
 def _is_shortened(name):
@@ -33,8 +27,8 @@ def _is_shortened(name):
 
 def _require_outcome(name, folder, is_brief=False):
     with open_trial(TABLE[name], folder) as trial:
-        if violations := Judge(trial, trial.carry_out(is_brief)).violations():
-            raise RuleBroken("\n".join([*map(str, violations), trial.describe()]))
+        violations = Judge(trial, trial.carry_out(is_brief)).violations()
+        assert not violations, "\n".join([*map(str, violations), trial.describe()])
 
 
 @pytest.mark.parametrize("name", [_parameter(name, name in _SELECTED and not _is_shortened(name)) for name in TABLE])
@@ -71,12 +65,10 @@ def test_an_operation_passes_its_deadline(name, tmp_path):
         else:
             operation.give_up(trial)
         trial.wait_until(trial.works, 60)
-        if not trial.works() or trial.programs.damage:
-            raise RuleBroken("\n".join([*trial.programs.damage, trial.describe()]))
+        assert trial.works() and not trial.programs.damage, "\n".join([*trial.programs.damage, trial.describe()])
 
 
 def test_the_merge_check_has_every_pair_of_values():
     assert set().union(*(TABLE[name].pairs for name in _SELECTED)) == set().union(
         *(one.pairs for one in TABLE.values())
     )
-    assert TABLE.keys() >= _CAUSES.keys()
