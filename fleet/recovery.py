@@ -63,7 +63,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     mounts: tuple[tuple[str, str], ...] = ()  # the replicated volumes of its placement
     follows_storage: bool = False  # as in its placement
     was_healthy: bool = False  # of a container that heals: it has passed its health check in this run
-    has_served: bool = False  # of a unit that fails open: it has passed its check, perhaps before an automatic restart
+    has_served: bool = False  # of a unit that may fail open: it has passed its check, perhaps before a crash
     host_name: str = ""  # as in its placement
     awaited: str = ""  # by the extra checks of a starting container; see ``fleet/container/_start_checks.py``
     is_on_trial: bool = False  # it was started beside a previous run, on this machine or another

@@ -334,10 +334,11 @@ class Handle(Protocol):
         """Store the host name of a running container with its data."""
         return
 
-    def check_health(self, interval_s: float, done: CheckDone) -> None:
+    def check_health(self, interval_s: float, patience_s: float, done: CheckDone) -> None:
         """Run the container's health check once, without the engine counting its result.
 
-        It is not run while the engine itself checks at least every ``interval_s`` seconds.
+        It is not run while the engine itself checks at least every ``interval_s`` seconds. If it exceeds a timeout
+        that is shorter than ``patience_s``, it is run once more with that many seconds.
         """
         done(None)
 

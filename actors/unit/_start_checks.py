@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from fleet.container import _start_checks as rules
 from fleet.container._start_checks import Awaited
+from fleet.container.slow_checks import patience
 from fleet.deploy._replacement import LOOP_RESTARTS
 from fleet.records import StateRecord
 from fleet.records.units import Served
@@ -16,6 +17,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import HealthChanged
 
 from ._port_watch import PortWatch
+from ._slow_checks import passes_check
 from ._work_watch import WorkWatch
 from .context import UnitContext
 
@@ -202,8 +204,12 @@ class StartChecks:
 
     def _tell_closed(self, spec: UnitSpec, is_wrong: bool = False) -> None:
         """Report the ports that a run lacks. ``is_wrong`` makes that a failure instead of a wait."""
-        closed = [port for port in self._ports.expected(spec).awaited if port not in self._ports.open]
+        expected = self._ports.expected(spec)
+        closed = [port for port in expected.awaited if port not in self._ports.open]
         detail = rules.about_closed(closed, self._work.accepting if is_wrong else ())
+        is_overdue = self._context.ports.clock.wall() - self._workload.notes.began >= rules.port_patience(spec)
+        if is_overdue and expected.must_listen and not (expected.required or self._work.accepting):
+            detail += rules.WITHOUT_PORT
         self._is_unreachable = is_wrong
         self._on_result(HealthChanged("unreachable" if is_wrong else "starting", detail))
 
@@ -211,7 +217,7 @@ class StartChecks:
         """Wait for the watch of the ports. Only where no working run is at stake does that wait have a limit."""
         notes = self._workload.notes
         expected = self._ports.expected(spec)
-        has_limit = not expected.required and (notes.was_ready or not notes.is_on_trial)
+        has_limit = not expected.must_listen and (notes.was_ready or not notes.is_on_trial)
         self._tell_closed(spec)
         if expected.is_met(self._ports.open):
             self._end_wait_for_port()
@@ -232,7 +238,7 @@ class StartChecks:
             self._end_wait_for_port()
 
     async def _await_rest(self, spec: UnitSpec, has_limit: bool, round_: int) -> None:
-        """Judge a run without a check that lacks some ports of its predecessor, which it may have given up."""
+        """Judge a run without a check that lacks some ports of its predecessor. It may have moved or dropped them."""
         turns = self._context.turns
         began = turns.now()
         accepting_since = began
@@ -273,11 +279,11 @@ class StartChecks:
     async def _await_reach(self, spec: UnitSpec, round_: int) -> None:
         """Report the run as unhealthy once it is evident that it listens in the wrong place.
 
-        One that listens nowhere and declares no port has given its ports up, since its check passes.
+        One that listens nowhere is waited for until its deadline, unless it need not listen.
         """
         while round_ == self._round and self._passes_since is not None:
             is_idle = self._is_idle(self._passes_since)
-            has_no_port = not (self._work.accepting or self._ports.expected(spec).required)
+            has_no_port = not (self._work.accepting or self._ports.expected(spec).must_listen)
             is_overdue = self._context.turns.now() - self._passes_since >= rules.LISTENING_S
             if not self._missing(spec) or (has_no_port and is_overdue):
                 self._end_withholding(spec)
@@ -303,7 +309,7 @@ class StartChecks:
                 began = max(began, turns.now() - spec.container.health_start_period)
             if not self._may_check(spec):
                 continue
-            if await self._passes(pause_s) and round_ == self._round:
+            if await passes_check(self._context, pause_s, patience(spec)) and round_ == self._round:
                 if self._missing(spec):
                     self._withhold(spec)
                 else:
@@ -328,7 +334,7 @@ class StartChecks:
             await self._context.turns.sleep(spec.container.health_interval)
             if round_ != self._round:
                 return
-            has_passed = await self._passes(0.0)
+            has_passed = await passes_check(self._context, 0.0, patience(spec))
             if round_ != self._round:
                 return
             if has_passed is None:
@@ -336,10 +342,3 @@ class StartChecks:
             failures = 0 if has_passed else failures + 1
             if has_passed or failures >= spec.container.health_retries:
                 self._on_result(HealthChanged("healthy" if has_passed else "unhealthy"))
-
-    async def _passes(self, interval_s: float) -> bool | None:
-        handle = self._workload.handle
-        has_passed: bool | None = await self._context.turns.outcome(
-            lambda done: handle.check_health(interval_s, lambda result: done(result, None))
-        )
-        return has_passed

@@ -9,9 +9,11 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from fleet.container.slow_checks import PATIENCE_S
 from fleet.records import StateRecord
 from fleet.records.units import Trial
 
+from ._slow_checks import passes_check
 from .context import UnitContext
 
 #: The seconds between two checks of a run that has failed the one at the beginning of its trial.
@@ -67,11 +69,7 @@ class TrialWatch:
 
     async def _check(self) -> bool:
         """Run the container's health check. It passes if the engine cannot run it."""
-        handle = self._context.workload.handle
-        result: bool | None = await self._context.turns.outcome(
-            lambda done: handle.check_health(0.0, lambda has_passed: done(has_passed, None))
-        )
-        return result is not False
+        return await passes_check(self._context, 0.0, PATIENCE_S) is not False
 
     def shown(self, state: StateRecord) -> StateRecord:
         """Return a state with the progress of the trial. A run that awaits its check keeps its endpoint."""

@@ -23,6 +23,7 @@ from fleet.unitfile.container.section import HEAL
 from fleet.unitfile.parser import secret_names
 from kernel.actor import Timer
 
+from ._slow_checks import SlowChecks
 from ._start_checks import StartChecks
 from .commands import Commands
 from .context import UnitContext
@@ -80,8 +81,14 @@ class Executor:
         self._health = Health(turns, ports, self.commands, self.report)
         self._healer = Healer(context, self._heal)
         self._start_checks = StartChecks(context, self._served, self._on_start_check, self.report)
+        slow_checks = self._slow_checks = SlowChecks(context, self._on_verdict)
         self.status = Status(
-            context, self._health, self.report, self._start_checks.shown, self._start_checks.serving_ports
+            context,
+            self._health,
+            self.report,
+            self._start_checks.shown,
+            self._start_checks.serving_ports,
+            lambda: slow_checks.slowness,
         )
         self._main_search = MainProcessSearch(turns, workload, self.status, lambda: self.service)
         self._timers = ServiceTimers(turns, self._on_timer, ports.paused_within)
@@ -211,8 +218,7 @@ class Executor:
                 service.status = ""
                 self.status.problem = ""
             case workloads.HealthChanged():
-                if self._start_checks.on_engine_check(service.spec, event.status):
-                    self._on_engine_check(service, event)
+                self._slow_checks.on_engine_check(service.spec, event)
             case workloads.StopAsked() if service.active in ("active", "reloading"):
                 self.act(service.end())
         self.report()
@@ -231,6 +237,12 @@ class Executor:
             self.status.problem = ""
         if self.status.cause not in OF_PULLS:
             self.status.cause = Cause.REGISTRY
+
+    def _on_verdict(self, event: workloads.HealthChanged) -> None:
+        """Apply a verdict on the container's health, unless the checks of its start know better."""
+        if self.service is not None and self._start_checks.on_engine_check(self.service.spec, event.status):
+            self._on_engine_check(self.service, event)
+        self.report()
 
     def _on_engine_check(self, service: Service, event: workloads.HealthChanged) -> None:
         """Apply the result of a health check that the container engine has run.
@@ -438,6 +450,7 @@ class Executor:
             self._healer.cancel()
         if service.is_idle or is_restarting or service.active == "deactivating":
             self._start_checks.cancel()
+            self._slow_checks.cancel()
         if (service.is_idle or is_restarting) and workload.link is Link.UP:
             self.hooks.clean_up(service.spec, is_restarting)
         if service.sub is not Sub.START_POST:  # The engine may already have reported the health of this run.

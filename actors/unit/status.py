@@ -7,8 +7,10 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from fleet.causes import Cause
+from fleet.container import slow_checks
 from fleet.container._start_checks import routes_at
 from fleet.container.host_names import Naming
+from fleet.container.slow_checks import Slowness
 from fleet.endpoints import fallback_routes
 from fleet.records import EndpointRecord, StateRecord
 from fleet.service import Service
@@ -32,6 +34,11 @@ def _has_completed(service: Service) -> bool:
     return has_ended_by_itself and has_succeeded and service.spec.may_complete
 
 
+def _may_fail_open(spec: UnitSpec) -> bool:
+    """Return whether a unit that has passed its check may keep its visitors when that fails or times out."""
+    return bool(fallback_routes(spec) or slow_checks.patience(spec))
+
+
 class Status:
     """Completes the state of a service, and decides whether it can be reported yet."""
 
@@ -42,10 +49,12 @@ class Status:
         on_change: Callable[[], None] = lambda: None,
         complete: Callable[[StateRecord], StateRecord] = lambda state: state,
         serving_ports: Callable[[], tuple[int, ...]] = tuple,
+        slowness: Callable[[], Slowness] = lambda: Slowness.NONE,
     ) -> None:
         """``on_change`` is called when the state must be reported again. ``complete`` adds what others know to it.
 
-        ``serving_ports`` returns the ports at which a run can serve although it is not ready.
+        ``serving_ports`` returns the ports at which a run can serve although it is not ready, and ``slowness`` what
+        is known about its checks that time out.
         """
         #: the placement that the service was loaded from
         self.loaded: Placement | None = None
@@ -70,6 +79,7 @@ class Status:
         self._health = health
         self._complete = complete
         self._serving_ports = serving_ports
+        self._slowness = slowness
         # When the run was first seen to be ready after it had been up without that, or None while it is not ready.
         self._ready_at: float | None = 0.0
         self._trial = TrialWatch(context, on_change)
@@ -132,10 +142,24 @@ class Status:
             state = replace(state, has_empty_volumes=True)
         if self.naming.name:
             state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
+        if service is not None and self._slowness() is not Slowness.NONE:
+            state = self._with_slow_check(service, state)
         if service is not None and service.is_up and state.endpoint is None:
             state = replace(state, endpoint=self._partial_endpoint(service.spec))
         state = self._trial.shown(self._dated(self._complete(state)))
         return replace(state, sub=WITHDRAWN) if self.is_withdrawn and state.sub == WITHDRAWING else state
+
+    def _with_slow_check(self, service: Service, state: StateRecord) -> StateRecord:
+        """Return the state of a run whose checks time out. That is a failure only once more time has not helped."""
+        if state.health != "failing" and self._slowness() is not Slowness.PASSES:
+            return state
+        if self._slowness() is Slowness.UNKNOWN:
+            state = replace(state, starting=True)
+        has_served = service.is_up and self._workload.notes.has_served
+        endpoint = self.endpoint(service.spec) if has_served and not self.withdrawal else None
+        if endpoint is None:
+            return state
+        return replace(state, endpoint=slow_checks.last_resort(endpoint, self._slowness()) or state.endpoint)
 
     def _partial_endpoint(self, spec: UnitSpec) -> EndpointRecord | None:
         """Return the endpoint of a run that lacks a port. Its other routes use it if they have no ready instance."""
@@ -162,6 +186,7 @@ class Status:
         """Whether the store may have an endpoint record of the unit, which is up."""
         is_listed_anyway = spec.reachable == "running" or bool(fallback_routes(spec) or self._serving_ports())
         may_be_listed = self._health.status != "failing" or self._health.unchecked or is_listed_anyway
+        may_be_listed = may_be_listed or self._slowness() is not Slowness.NONE
         return may_be_listed and self.endpoint(spec) is not None
 
     def report(self, service: Service | None, is_blocked: bool, was_fenced: bool = False) -> None:
@@ -170,7 +195,7 @@ class Status:
         ``was_fenced``: the fence has ended it, which is neither a failure nor a completion; it starts again.
         """
         self._follow_trial(service)
-        if service is not None and service.is_up and self._health.status == "passing" and fallback_routes(service.spec):
+        if service is not None and service.is_up and self._health.status == "passing" and _may_fail_open(service.spec):
             self._workload.note(replace(self._workload.notes, has_served=True))
         expects_main = service is not None and service.main_running and service.main_known and not service.is_overdue
         # A run that ends while a hook prepares it never gets its main process.

@@ -41,6 +41,8 @@ _FIRST_RANDOM_PORT = 32768
 _PORTS_MAX = 16
 #: The start of the detail that a machine reports in place of a check's output.
 NOT_LISTENING = "nothing listens at port"
+#: What is added to it for a service that declares no port, and has opened none for a long time.
+WITHOUT_PORT = "; if it needs no port any more, first deploy its dependents with x-argosy.serves_without"
 
 
 class Awaited(StrEnum):
@@ -68,6 +70,13 @@ class Expected(NamedTuple):
     needs_one: bool = False
     #: Those of its TCP routes.
     streams: tuple[int, ...] = ()
+    #: It may do without any port, as a version that a rollback returns to.
+    is_optional: bool = False
+
+    @property
+    def must_listen(self) -> bool:
+        """Whether a run without any open port is never ready, because somebody has needed one of its predecessor."""
+        return bool(self.required or self.former) and not self.is_optional
 
     @property
     def all(self) -> set[int]:
@@ -147,7 +156,7 @@ def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expec
     routed = {by_route[name] for name in forwarded if not routes.is_stream(name)}
     streams = tuple(sorted({by_route[name] for name in forwarded if routes.is_stream(name)}))
     if served is None or served.is_optional:
-        return Expected(tuple(sorted(routed)), former=served.ports if served else (), streams=streams)
+        return Expected(tuple(sorted(routed)), former=served.ports if served else (), streams=streams, is_optional=True)
     declared = {port.port for port in container.publish}
     declared.update(int(number) for text in container.expose if (number := text.partition("/")[0]).isdigit())
     has_only_other_ports = bool(container.expose and declared) and declared.isdisjoint(served.ports)
@@ -157,6 +166,12 @@ def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expec
     if served.ports and container.expose and declared and not required:
         return Expected(tuple(sorted(routed)), tuple(sorted(declared.union(served.ports))), needs_one=True)
     return Expected(tuple(sorted(routed)), tuple(sorted(required)), served.ports, streams=streams)
+
+
+def names_ports(spec: UnitSpec) -> bool:
+    """Return whether the file of a unit shows that it listens: it has a route or a port, or is a known database."""
+    container = spec.container
+    return container is None or bool(spec.routes or container.expose or container.publish or databases.written(spec))
 
 
 def served_by(state: StateRecord) -> Served | None:

@@ -89,7 +89,7 @@ class RouteTable:
             self.required[instance_id(key)] = required
         if not record.ignores_sites:
             self._hosts[instance_id(key)] = record.machine
-        if record.fallback_for:
+        if record.fallback_for or record.is_slow:
             self._failing.add(instance_id(key))
         if record.withdrawal:
             self.withdrawn[key] = record

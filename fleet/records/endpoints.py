@@ -47,8 +47,10 @@ class EndpointRecord(Record, frozen=True):
     withdrawal: int = 0
     #: stored only if true: it has routes, and runs without the lease until a successor takes its volumes away
     follows_storage: bool | msgspec.UnsetType = msgspec.UNSET
-    #: stored only while its check fails: the routes with ``fail-open``, which use it if they have no healthy instance
+    #: stored only while its check fails: the routes that use it if they have no healthy instance, as with ``fail-open``
     fallback_for: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    #: stored only if true: its check is slower than its timeout, so routes use it only if they have no healthy instance
+    is_slow: bool | msgspec.UnsetType = msgspec.UNSET
     #: stored only if true: it gets its share of the traffic of distant sites, too
     ignores_sites: bool | msgspec.UnsetType = msgspec.UNSET
     #: stored only if it is 1; see ``_sides.py``

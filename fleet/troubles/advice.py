@@ -327,6 +327,19 @@ def no_healing(unit: str, app: str, service: str) -> Problem:
     )
 
 
+def slow_check(unit: str, app: str, key: str) -> Problem:
+    """Return the advice for a unit whose health check passes, but not within the timeout that ``key`` sets."""
+    return Problem(
+        check=Check.HEALTH_CHECKS,
+        id=f"slow-check/{unit}",
+        app=app,
+        summary=f"the health check of {unit} takes longer than its timeout",
+        reason="it passes when it gets more time, so the unit gets visitors, but only if no other instance is healthy",
+        remedy=f"Raise {key}, or give the unit more CPU time",
+        fix=deploy_again(app),
+    )
+
+
 def fails_closed(route: str, unit: str, app: str) -> Problem:
     """A route refuses all visitors, although its unit runs and may still be able to serve them."""
     return Problem(

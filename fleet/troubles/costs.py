@@ -79,6 +79,7 @@ ADVICE = {
     "no-health-check": Advice(Cost.UNGUARDED_SERVICE, "A service has neither a health check nor a watchdog."),
     "weak-health-check": Advice(Cost.UNGUARDED_SERVICE, "A health check can pass while its service does not work."),
     "no-healing": Advice(Cost.UNGUARDED_SERVICE, "Nothing replaces a service that is unhealthy."),
+    "slow-check": Advice(Cost.UNGUARDED_SERVICE, "A health check passes, but takes longer than its timeout."),
     "fails-closed": Advice(Cost.UNGUARDED_SERVICE, "A route refuses visitors, although its unhealthy unit runs."),
     "no-memory-limit": Advice(Cost.UNGUARDED_SERVICE, "Services can take the memory of the replicated storage."),
     "low-memory-limit": Advice(Cost.UNGUARDED_SERVICE, "A memory limit is below a size in the service's settings."),

@@ -22,7 +22,7 @@ _POLL_S_MAX = 0.5
 _CONNECT_S = 0.5
 
 
-def passes_health_check(engine: Engine, container: str, interval_s: float) -> bool | None:
+def passes_health_check(engine: Engine, container: str, interval_s: float, patience_s: float) -> bool | None:
     """Run the check as the engine would. See :meth:`fleet.workloads.Handle.check_health`."""
     try:
         seen = engine.inspect(container)
@@ -30,16 +30,22 @@ def passes_health_check(engine: Engine, container: str, interval_s: float) -> bo
         engine_s = seen.check.start_interval_s if is_early and seen.check.start_interval_s else seen.check_interval_s
         if not seen.check.command or engine_s <= interval_s:
             return None
-        command, _ = engine.enter(container, list(seen.check.command), {}, False, Execute(is_detached=True))
-        return _succeeds(engine, container, command, seen.check.timeout_s)
+        has_passed = _run(engine, container, seen.check.command, seen.check.timeout_s)
+        if has_passed is None and patience_s > seen.check.timeout_s:
+            has_passed = _run(engine, container, seen.check.command, patience_s)
+        return bool(has_passed)
     except EngineUnavailable:
         return None
     except Refused:
         return False
 
 
-def _succeeds(engine: Engine, container: str, command: str, timeout_s: float) -> bool:
-    """Wait for the end of a command, even if it cannot be killed at its timeout, so that checks never pile up."""
+def _run(engine: Engine, container: str, words: Sequence[str], timeout_s: float) -> bool | None:
+    """Run a command, and return whether it succeeds, or None if it times out.
+
+    Its end is waited for even if it cannot be killed, so that checks never pile up.
+    """
+    command, _ = engine.enter(container, list(words), {}, False, Execute(is_detached=True))
     deadline = time.monotonic() + timeout_s
     pauses = Backoff(_POLL_S_MIN, _POLL_S_MAX)
     is_late = False
@@ -47,7 +53,7 @@ def _succeeds(engine: Engine, container: str, command: str, timeout_s: float) ->
         time.sleep(pauses.take())
         is_running, pid, code = engine.entered(command)
         if not is_running:
-            return bool(pid) and code == 0 and not is_late  # Without a process, it has not started.
+            return None if is_late else bool(pid) and code == 0  # Without a process, it has not started.
         is_late = time.monotonic() > deadline
         if is_late and pid and visible_start(pid, container):
             send_signal([pid, *descendants(pid)], signal.SIGKILL)

@@ -265,11 +265,12 @@ class ContainerHandle(Handle):
         if self.is_closed or self._current is None:
             raise Cancelled
 
-    def check_health(self, interval_s: float, done: CheckDone) -> None:
+    def check_health(self, interval_s: float, patience_s: float, done: CheckDone) -> None:
         if self._current is None:
             done(None)
         else:
-            self._check(partial(_checks.passes_health_check, self._engine, self._current.id, interval_s), done)
+            check = partial(_checks.passes_health_check, self._engine, self._current.id, interval_s, patience_s)
+            self._check(check, done)
 
     def check_ports(self, ports: Sequence[int], done: CheckDone) -> None:
         running = self._record.running

@@ -451,7 +451,7 @@ class SimHandle(Handle):
     def end_session(self, name: str) -> None:
         """It has ended."""
 
-    def check_health(self, interval_s: float, done: CheckDone) -> None:
+    def check_health(self, interval_s: float, patience_s: float, done: CheckDone) -> None:
         workloads = self._owner.workloads
         has_passed = workloads.passes_check(self._unit) if workloads.has_engine else None
         self._owner.machine.later(0.05, lambda: done(has_passed))

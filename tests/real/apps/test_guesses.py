@@ -191,5 +191,5 @@ def test_a_service_that_its_proxy_cannot_reach_is_rolled_back(outcome) -> None:
     no_port=Case(NODE, "no_port", is_behind_proxy=True, check="true"),
     unchecked_no_port=Case(NODE, "no_port", deadline=2 * DEADLINE_S, is_behind_proxy=True, check=""),
 )
-def test_a_service_may_give_up_an_undeclared_port(outcome) -> None:
-    assert_live(outcome)
+def test_a_service_that_its_proxy_needs_is_rolled_back_if_it_opens_no_port(outcome) -> None:
+    assert_rolled_back(outcome, "nothing listens at port 3000")

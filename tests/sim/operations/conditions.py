@@ -56,8 +56,8 @@ def _listens(case: Combination) -> bool:
 
 
 def _must_listen(case: Combination) -> bool:
-    """A service that declares no port and has no check may give its port up, and nothing tells that from a hang."""
-    return _listens(case) and case.subject.is_exposed
+    """A version that has been live before, and declares no port, may never have listened."""
+    return _listens(case) and (case.subject.is_exposed or case.operation.name != "rollback")
 
 
 def _migrates(case: Combination) -> bool:

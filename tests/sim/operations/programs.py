@@ -57,6 +57,9 @@ class Program:
     #: It accepts requests, but answers none while this is true.
     hangs: Callable[[], bool] = lambda: False
     fails_check: bool = False
+    #: The seconds that its check takes, and those that it may take.
+    check_takes_s: float = 0.0
+    check_timeout_s: float = CHECK_S
     is_on_loopback: bool = False
     #: The ports that no request needs, as for metrics.
     other_ports: tuple[int, ...] = ()
@@ -203,6 +206,7 @@ class Programs:
     def _teach_engine(self, patch: pytest.MonkeyPatch) -> None:
         run = SimHandle.run
         report = SimHandle.report
+        check_at_once = SimHandle.check_health
         exposed: dict[str, tuple[int, ...]] = {}
 
         def run_program(handle: SimHandle, step: str, command: Process | Inside | ContainerRun) -> None:
@@ -237,6 +241,19 @@ class Programs:
             page = LogPage("", [program.last_line()] if program is not None else [])
             port.machine.later(0.001, lambda: done(page))
 
+        def check_health(handle: SimHandle, interval_s: float, patience_s: float, done: Callable) -> None:
+            program = self._latest.get((handle._owner.machine.name, handle._unit))
+            if program is None or not program.check_takes_s:
+                check_at_once(handle, interval_s, patience_s, done)
+                return
+            limit_s = max(program.check_timeout_s, patience_s)
+            has_passed = program.check_takes_s <= limit_s and program.passes_check()
+            first_try_s = (
+                program.check_timeout_s if program.check_timeout_s < min(program.check_takes_s, patience_s) else 0
+            )
+            handle._owner.machine.later(first_try_s + min(program.check_takes_s, limit_s), lambda: done(has_passed))
+
+        patch.setattr(SimHandle, "check_health", check_health)
         patch.setattr(SimHandle, "find_ports", answering(methodcaller("open_ports")))
         patch.setattr(SimHandle, "measure_activity", answering(methodcaller("measure")))
         patch.setattr(SimProcesses, "read_log", read_log)
@@ -274,6 +291,7 @@ class Programs:
             began=now,
             ready_at=now + service.start_s,
             other_ports=tuple(map(int, variables.get("OTHER_PORTS", "").split())),
+            check_timeout_s=command.create.get("Healthcheck", {}).get("Timeout", 0) / 1e9 or CHECK_S,
         )
         for source in _sources(command).values():
             if not REPLICATED.match(source) and not source.startswith("/"):
@@ -298,8 +316,10 @@ class Programs:
     def _check(self, program: Program, failures: int) -> None:
         if not program.is_alive:
             return
-        failures = 0 if program.passes_check() else failures + 1
-        health = HealthChanged("unhealthy", "exit status 1") if failures else HealthChanged("healthy")
+        is_late = program.check_takes_s > program.check_timeout_s
+        failures = 0 if program.passes_check() and not is_late else failures + 1
+        output = f"Health check exceeded timeout ({program.check_timeout_s:g}s)" if is_late else "exit status 1"
+        health = HealthChanged("unhealthy", output) if failures else HealthChanged("healthy")
         if (not failures or failures >= RETRIES) and health != program.shim.health:
             program.shim.emit(health)
         self._world.call_later(self.check_s, lambda: self._check(program, failures))

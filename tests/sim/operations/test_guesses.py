@@ -185,13 +185,6 @@ def test_a_service_that_declares_no_port_is_rolled_back_if_it_listens_only_on_lo
     assert not has_failed_a_request(trial)
 
 
-@given("release-unexposed-no_fault", "release-proxy-no_fault")
-def test_a_service_may_give_up_a_port_that_it_has_never_declared(trial):
-    leave_port_undeclared(trial)
-    trial.project.set_variable(trial.subject.name, "PORT", 0)
-    release(trial).require_success()
-
-
 @given("release-unexposed-migrates", "release-proxy-migrates")
 def test_a_side_port_does_not_hide_the_migration_of_a_service_that_declares_no_port(trial):
     leave_port_undeclared(trial)

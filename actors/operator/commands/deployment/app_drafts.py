@@ -15,7 +15,7 @@ from fleet.apps.release_edits import needs_rollout
 from fleet.apps.replicas import instance_spec
 from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
-from fleet.container._start_checks import served_by
+from fleet.container._start_checks import names_ports, served_by
 from fleet.deploy._overlap import in_front
 from fleet.network import _hidden_addresses
 from fleet.network.records import CONFIG as NETWORK_CONFIG
@@ -207,7 +207,7 @@ async def draft_release(
         platforms=platforms,
         maintenance=window,
         order=await _start_order(call, name, new, seen, has_window) if is_of_code else StartOrder(),
-        replaces=_replaced(fleet, new, old, seen, waits, changes) if is_of_code else {},
+        replaces=_replaced(fleet, new, old, seen, waits, changes, is_proven) if is_of_code else {},
         left_data=await _left_data(call, name, {unit: new.parts[unit] for unit in given}, seen, volumes),
         due=due,
         setup_jobs=setup_jobs,
@@ -270,8 +270,12 @@ def _replaced(
     seen: Mapping[str, Seen],
     changed: Iterable[str],
     changes: Mapping[str, Change],
+    is_proven: bool,
 ) -> dict[str, Served]:
-    """Return the changed parts that take the place of a service which somebody would miss."""
+    """Return the changed parts that take the place of a service which somebody would miss.
+
+    A version that has been live before may never have listened, unless its file says so.
+    """
     found = {}
     for name in changed:
         if new.parts[name].is_job or is_timer(name) or changes[name] is Change.SCALE:
@@ -281,6 +285,8 @@ def _replaced(
         if working and not runs[working].has_ended:
             served = (served_by(in_front(state)) for state in fleet.states_of(working).values())
             found[name] = next(filter(None, served), Served())
+            if is_proven and found[name].ports and not names_ports(instance_spec(name, new.parts[name].content)):
+                found[name] = Served(ports=found[name].ports, is_optional=True)
     return found
 
 

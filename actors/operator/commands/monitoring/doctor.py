@@ -58,6 +58,7 @@ from ...troubles import (
     refusing_routes,
     shared_data,
     shared_names,
+    slow_checks,
     survival,
     volatile_paths,
 )
@@ -232,6 +233,7 @@ async def _check_applications(call: Call, findings: Findings, troubles: Troubles
     await _check_units(call, findings)
     findings.add(list(hung_services.problems(call.fleet, troubles.troubles)))
     findings.add(list(refusing_routes.problems(call.fleet, troubles.troubles)))
+    findings.add(slow_checks.problems(call.fleet))
     await distances.check_applications(call, findings)
     await _check_rehearsals(call, findings)
 

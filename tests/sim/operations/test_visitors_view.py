@@ -1,0 +1,147 @@
+"""Health is judged as a visitor would judge it: a slow check closes no site, and a deaf backend does not go live."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+
+from .cluster import HOME
+from .programs import CHECK_S, RETRIES
+from .project import NEW, OLD
+from .sites import APP
+from .test_choices import given, has_failed_a_request, release, trial, versions
+from .test_guesses import afflict, leave_port_undeclared
+from .visitors import Result
+
+__all__ = ["trial"]
+
+#: The seconds after which the engine has called a container unhealthy, and Argosy has had its own look.
+_VERDICT_S = (RETRIES + 3) * CHECK_S
+
+
+def shorten_timeout(trial):
+    trial.project.services[trial.subject.name]["healthcheck"]["timeout"] = "1s"
+    trial.deploy().require_success()
+    trial.visitors.requests.clear()
+    return trial.programs.running(trial.subject.name)
+
+
+def slow_down(program):
+    program.check_takes_s = 8.0
+
+
+def is_served_without_delay(trial):
+    return not has_failed_a_request(trial) and max(request.waited_s for request in trial.visitors.requests) < 1
+
+
+@given("release-fragile-no_fault", "release-proxy-no_fault")
+def test_a_slow_check_leaves_the_last_instance_its_visitors_and_doctor_reports_it(trial):
+    [program] = shorten_timeout(trial)
+    slow_down(program)
+    trial.world.run(_VERDICT_S)
+    assert is_served_without_delay(trial)
+    assert "healthcheck.timeout" in trial.command("doctor").output
+    program.check_takes_s = 0.0
+    trial.world.run(2 * CHECK_S)
+    assert "healthcheck.timeout" not in trial.command("doctor").output
+
+
+@given("release-replicas-no_fault")
+def test_a_healthy_instance_gets_the_visitors_of_one_with_a_slow_check(trial):
+    slow, healthy = shorten_timeout(trial)
+    slow_down(slow)
+    trial.world.run(_VERDICT_S)
+    assert [program for _, program in trial.cluster.entrance.servers()] == [healthy]
+    slow_down(healthy)
+    trial.world.run(_VERDICT_S)
+    assert len(trial.cluster.entrance.servers()) == 2 and is_served_without_delay(trial)
+
+
+@given("release-fragile-no_fault", "release-proxy-no_fault")
+def test_a_version_with_a_slow_check_goes_live(trial):
+    shorten_timeout(trial)
+    afflict(trial, slow_down)
+    release(trial).require_success()
+    trial.world.run(_VERDICT_S)
+    assert versions(trial) == [NEW] and not has_failed_a_request(trial)
+
+
+@given("drain-fragile-no_fault")
+def test_a_drain_accepts_a_slow_check_on_the_next_machine(trial):
+    shorten_timeout(trial)
+    afflict(trial, slow_down)
+    trial.command("machine", "drain", HOME).require_success()
+    trial.world.run(_VERDICT_S)
+    assert trial.programs.running("app")[0].machine != HOME and not has_failed_a_request(trial)
+
+
+@given("release-fragile-no_fault")
+def test_a_version_that_hangs_is_rolled_back_and_the_failure_names_the_timeout(trial):
+    def hang(program):
+        program.check_takes_s = math.inf
+        program.hangs = lambda: True
+
+    shorten_timeout(trial)
+    afflict(trial, hang)
+    report = release(trial)
+    assert report.status and "healthcheck.timeout" in report.output, report.output
+    assert versions(trial) == [OLD] and not has_failed_a_request(trial)
+
+
+@given("release-fragile-no_fault")
+def test_a_check_that_never_ends_is_a_failure_but_closes_no_route(trial):
+    [program] = shorten_timeout(trial)
+    program.check_takes_s = math.inf
+    trial.world.run(_VERDICT_S)
+    assert is_served_without_delay(trial)
+    assert "fails its health check" in trial.command("doctor").output
+
+
+@given("release-fragile-no_fault")
+def test_a_check_that_fails_slowly_closes_the_route(trial):
+    [program] = shorten_timeout(trial)
+    slow_down(program)
+    program.fails_check = True
+    trial.world.run(_VERDICT_S)
+    assert trial.visitors.requests[-2].result is Result.FAILED
+
+
+@given("release-fragile-no_fault")
+def test_a_service_that_heals_is_replaced_when_its_checks_time_out(trial):
+    trial.project.services["app"]["x-argosy"] = {"heal": True}
+    trial.cluster.fleet.books.has_traffic = lambda *_: False  # Only planned stops are withdrawn first.
+    [program] = shorten_timeout(trial)
+    slow_down(program)
+    trial.world.run(_VERDICT_S)
+    assert not program.is_alive and versions(trial) == [OLD]
+
+
+@given("release-unexposed-no_fault", "release-proxy-no_fault")
+@pytest.mark.parametrize("port", [0, 7001], ids=["deaf", "moved"])
+def test_a_service_that_a_route_needs_may_move_its_port_but_not_give_it_up(trial, port):
+    leave_port_undeclared(trial)
+    trial.project.set_variable("web", "PORT", port)
+    report = release(trial)
+    assert (report.status, versions(trial)) == ((0, [NEW]) if port else (1, [OLD])), report.output
+    assert port or ("nothing listens at port" in report.output and "serves_without" in report.output)
+
+
+@given("release-unexposed-no_fault")
+def test_a_service_that_no_route_needs_may_give_up_its_port(trial):
+    trial.project.services["nginx"]["x-argosy"] = {"serves_without": ["web"]}
+    trial.deploy().require_success()
+    trial.project.set_variable("web", "PORT", 0)
+    release(trial).require_success()
+
+
+@given("release-unexposed-no_fault")
+def test_a_person_may_return_to_a_version_that_never_listened(trial):
+    trial.command("app", "stop", APP, "web").require_success()
+    trial.project.set_variable("web", "PORT", 0)
+    trial.deploy().require_success()
+    trial.command("app", "start", APP, "web").require_success()
+    trial.project.set_variable("web", "PORT", 7000)
+    release(trial).require_success()
+    trial.command("app", "rollback", APP).require_success()
+    assert versions(trial) == [OLD]
