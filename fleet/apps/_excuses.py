@@ -15,6 +15,7 @@ from ..deploy._replacement import CALM_S, HELD_EXITS, calm_since
 from ..deploy.census import Target
 from ..deploy.health import Run
 from ..records.units import Served
+from ._late_ports import opening_times
 from .parts import Seen, migrations_in
 from .records import AppRecord, Contents
 
@@ -30,6 +31,7 @@ class Excuses:
     ) -> None:
         assert record.deployment is not None
         self.migrations = migrations_in(seen)
+        self.opening_times = opening_times(record, new, seen, now)
         self._deployment = record.deployment
         self._changes = record.releases[-1].changes
         self._parts = new.parts
@@ -42,7 +44,8 @@ class Excuses:
         if any(self._may_begin_to_migrate(other) for other in self._independent_of(name)):
             return math.inf
         changed = self.possible_causes(name, among=self._deployment.progress)
-        return max(self.migrations.quiet_since(unit), calm_since(changed, 0.0))
+        opened = (self.opening_times.get(other, 0.0) for other in self._independent_of(name))
+        return max(self.migrations.quiet_since(unit), calm_since(changed, 0.0), *opened)
 
     def possible_causes(self, name: str, among: Collection[str] | None = None) -> Iterator[Target]:
         """Yield the units that a part may be unable to start without. Its clients and workers are not among them."""

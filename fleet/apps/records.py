@@ -375,6 +375,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     obstacles: dict[str, str] = {}
     #: The parts whose starts go on after their deadline.
     overdue: tuple[str, ...] = ()
+    #: The new parts that have run without their port, each with the time when that has ended, or 0 if it has not.
+    late_ports: dict[str, float] = {}
     #: It is set when the release may go forward after its rollback, and stays while it does.
     second_try: SecondTry | None = None
     #: The jobs that run after the services that they prepare, each with the units that are yet to get their new run.

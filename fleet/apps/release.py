@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from ..causes import Cause, cause_of_pull
 from ..deploy._replacement import (
     CALM_S,
+    HELD_EXITS,
     LOOP_RESTARTS,
     Action,
     Evidence,
@@ -40,7 +41,17 @@ from ..records import Desired, RolloutPhase, VolumePhase
 from ..records.rollouts import failure_in
 from ..unitfile import names
 from ..volumes.operations import STOP_WAIT_S, is_waiting
-from . import _predecessors, _way_forward, failed_images, maintenance, readiness, release_backups, replicas, wording
+from . import (
+    _late_ports,
+    _predecessors,
+    _way_forward,
+    failed_images,
+    maintenance,
+    readiness,
+    release_backups,
+    replicas,
+    wording,
+)
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
 from .data_jobs import release_backup_unit
@@ -61,10 +72,6 @@ FETCH_S = 1800.0
 SNAPSHOT_S = 300.0
 #: The seconds after which a release that can do without snapshots, such as one without jobs, stops waiting for them.
 SKIP_SNAPSHOT_S = 20.0
-#: The number of automatic restarts after which an updated unit has failed.
-RESTARTS_MAX = LOOP_RESTARTS
-#: The same limit for a new unit. It is higher because the unit may be waiting for other new services.
-FIRST_RESTARTS_MAX = 10
 #: The maximum seconds that a unit gets to recover after a dependency that it did not wait for has become healthy.
 RECOVERY_S_MAX = CALM_S
 #: The end of ``Release.failure`` if a rollback with data has restored only some of the volumes.
@@ -103,6 +110,7 @@ class _Turn(RollbackTurn):
             case Phase.FETCHING:
                 return self._fetch()
             case Phase.ROLLING:
+                self._deployment = replace(self._deployment, late_ports=_late_ports.stored(self._excuses.opening_times))
                 return self._roll()
             case Phase.PRUNING:
                 obsolete = [name for name, change in self._release.changes.items() if change is Change.DESTROY]
@@ -512,7 +520,7 @@ class _Turn(RollbackTurn):
             untried = {*seen.active.changed, *seen.beside}.difference(seen.active.healthy)
             for unit, run in (*seen.runs.items(), *seen.beside.items()):
                 if run.state.version == part.hash and (unit in untried or not run.state.is_pending):
-                    self._judge(unit, run, self._terms(name, unit, RESTARTS_MAX))
+                    self._judge(unit, run, self._terms(name, unit))
             return
         if has_rolled and seen.differs(part):
             raise ReleaseFailure(name, "another command has changed its file", Cause.COMMAND)
@@ -576,8 +584,9 @@ class _Turn(RollbackTurn):
                 is_up = False
             if is_moving or (is_excused and not run.state.well):
                 continue
-            is_update = self._release.changes[name] is Change.UPDATE or name in self._deployment.replaces
-            terms = self._terms(name, unit, RESTARTS_MAX if is_update else FIRST_RESTARTS_MAX)
+            terms = self._terms(name, unit)
+            if self._release.changes[name] is not Change.UPDATE and name not in self._deployment.replaces:
+                terms = _for_new_service(terms, part, progress.since)
             if progress.stage is not Stage.DONE and not (part.is_job and run.is_starting):
                 since = max(progress.since, self._excuses.migrations.quiet_since(unit))
                 terms = replace_field(terms, since=since, deadline=part.policy.deadline)
@@ -622,7 +631,7 @@ class _Turn(RollbackTurn):
         self._deployment = replace(self._deployment, repeats=repeats)
         self._progress[name] = Progress(Stage.BEGUN, self._now)
 
-    def _terms(self, name: str, unit: str, restarts_max: int) -> Replacement:
+    def _terms(self, name: str, unit: str) -> Replacement:
         """Return the terms on which a unit of a part starts, without a deadline."""
         facts = self._facts
         parts = facts.new.parts
@@ -632,7 +641,7 @@ class _Turn(RollbackTurn):
             monitor_s = settling_time(run is not None and run.is_checked, monitor_s)
         counts_from = self._excuses.counts_from(name, unit) if run is not None and run.restarts else 0.0
         terms = Replacement(
-            self._now, monitor_s, math.inf, awaits_work=True, restarts_max=restarts_max, counts_from=counts_from
+            self._now, monitor_s, math.inf, awaits_work=True, restarts_max=LOOP_RESTARTS, counts_from=counts_from
         )
         if self._release.retried or run is None or not run.state.crashes or _OWN_LIMIT in parts[name].content:
             return terms
@@ -698,6 +707,15 @@ class _Turn(RollbackTurn):
         second_try = self._deployment.second_try
         has_run = name in self._release.failed_setups or (second_try is not None and name in second_try.jobs)
         return part.is_job and (is_old or has_run or not part.units)
+
+
+def _for_new_service(terms: Replacement, part: Part, started_at: float) -> Replacement:
+    """Return the terms of a unit that replaces none. It is given time, since a number of restarts may take any time.
+
+    It may need something that Argosy cannot see, and no visitor waits for an old version meanwhile.
+    """
+    restarts_max = terms.restarts_max if _OWN_LIMIT in part.content else HELD_EXITS
+    return replace_field(terms, restarts_max=restarts_max, tried_until=max(started_at, terms.counts_from) + CALM_S)
 
 
 def _is_awaited(part: Part, seen: Seen) -> bool:

@@ -104,6 +104,8 @@ class Replacement:
     calm_since: float = math.inf
     #: The time before which its restarts do not count, because other units may have caused them.
     counts_from: float = 0.0
+    #: Only an exit from this time on breaks a run that has used up its restarts.
+    tried_until: float = 0.0
 
 
 def advance(replacement: Replacement, old: Old, new: Target | None, now: float) -> Step:
@@ -144,7 +146,8 @@ def evidence_of(replacement: Replacement, new: Target, now: float) -> Evidence:
         return Evidence.BROKEN
     if new.well:
         return Evidence.WORKS if _has_lasted(replacement, new, now) else Evidence.READY
-    if _restarts_since(new, replacement.counts_from) >= replacement.restarts_max:
+    has_used_up_restarts = _restarts_since(new, replacement.counts_from) >= replacement.restarts_max
+    if has_used_up_restarts and new.exited_at >= replacement.tried_until:
         return Evidence.BROKEN
     return Evidence.AT_WORK if new.is_at_work else Evidence.STARTING
 

@@ -61,6 +61,8 @@ class Target:
     gets_requests: bool = False
     #: its automatic restarts in this run, unless they follow clean exits after a full life
     restarts: int = 0
+    #: when its last start has ended, by its machine's clock
+    exited_at: float = 0.0
     #: when each of the last starts in this run began that have ended with an error, by its machine's clock
     crashes: tuple[float, ...] = ()
     #: it runs, may be changing data, and has never been ready

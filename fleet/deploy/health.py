@@ -82,6 +82,8 @@ class Run:
     entered: float = 0.0
     #: It has an unnamed volume or a written file, which its next container gets.
     has_loose_data: bool = False
+    #: Its file or its image declares ports, and it has opened none.
+    has_only_closed_ports: bool = False
     #: Its previous run is kept on the other side, and has not been told to stop.
     has_previous: bool = False
     #: The TCP ports on which it listens, as far as they are known.
@@ -259,6 +261,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         has_passed_trial=state.trial is Trial.PASSED,
         gets_requests=state.gets_requests,
         restarts=0 if is_recycling else state.restarts,
+        exited_at=state.runs[-1].ended if state.runs else 0.0,
         crashes=_crashes(state) if state.runs and not is_healthy else (),
         is_unproven=state.is_unproven and bool(state.pid) and (state.is_at_work or not state.restarts),
         is_at_work=state.is_at_work,
@@ -285,6 +288,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         awaits_lock=state.awaits_lock,
         side=state.side,
         entered=state.since,
+        has_only_closed_ports=state.open_ports == () and state.endpoint is not None and bool(state.endpoint.mappings),
         has_loose_data=state.has_unnamed_volumes or state.has_written_files,
         retries_s=_retries_time(unit, wanted) if is_troubled else 0.0,
     )
@@ -293,12 +297,12 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
 def _migration_end(unit: str, wanted: UnitRecord, state: StateRecord) -> float:
     """Return ``Target.migration_end``. A database that works on its own files migrates nobody's schema."""
     end = math.inf if state.is_at_work else state.work_ended
-    spec = _spec(unit, wanted.content) if end else None
+    spec = spec_of(unit, wanted.content) if end else None
     return 0.0 if spec is None or databases.written(spec) else end
 
 
 def _retries_time(unit: str, wanted: UnitRecord) -> float:
-    spec = _spec(unit, wanted.content)
+    spec = spec_of(unit, wanted.content)
     container = spec.container if spec is not None else None
     return container.health_interval * container.health_retries if container is not None else 0.0
 
@@ -319,7 +323,7 @@ def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
     previous_runs = state.runs[-1:] if state.restarts else ()
     if "oom-kill" not in (state.result, *(run.result for run in previous_runs)):
         return False
-    spec = _spec(unit, wanted.content)
+    spec = spec_of(unit, wanted.content)
     container = spec.container if spec is not None else None
     return container is not None and container.oom_score_adjust == _KILLED_FIRST and not container.memory
 
@@ -359,24 +363,24 @@ def _has_check(unit: str, wanted: UnitRecord) -> bool:
 
     A check that the container engine runs does not count: the unit becomes active only after that has passed.
     """
-    spec = _spec(unit, wanted.content) if "HealthCheck" in wanted.content else None
+    spec = spec_of(unit, wanted.content) if "HealthCheck" in wanted.content else None
     return spec is not None and spec.health is not None
 
 
 def _only_connects(unit: str, wanted: UnitRecord) -> bool:
     """Return whether the unit's check is so weak that a release must watch it like a unit without one."""
-    spec = _spec(unit, wanted.content) if '"-z"' in wanted.content or "</dev/tcp/" in wanted.content else None
+    spec = spec_of(unit, wanted.content) if '"-z"' in wanted.content or "</dev/tcp/" in wanted.content else None
     return spec is not None and spec.health is None and only_connects(spec.container)
 
 
 def _is_global(unit: str, wanted: UnitRecord) -> bool:
     """Return whether the unit is global. The scheduler reports no reason when such a unit has no machine."""
-    spec = _spec(unit, wanted.content) if "Global" in wanted.content else None
+    spec = spec_of(unit, wanted.content) if "Global" in wanted.content else None
     return spec is not None and spec.is_global
 
 
 @lru_cache(256)
-def _spec(unit: str, content: str) -> UnitSpec | None:
+def spec_of(unit: str, content: str) -> UnitSpec | None:
     """Parse a unit file, or return None if this version of Argosy cannot parse it."""
     try:
         return parser.load_shared(unit, content)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from fleet.apps.records import PARTS_MAX, UNITS_MAX
-from fleet.apps.release import FIRST_RESTARTS_MAX
+from fleet.deploy._replacement import CALM_S, LOOP_RESTARTS
 from fleet.ingress.table import instance_id
 from fleet.records import ENDPOINTS, key_of
 from kernel.sim import Faults, World
@@ -150,13 +150,16 @@ def test_a_unit_that_restarts_does_not_wait_for_the_health_of_one_that_serves_ea
     web = service("bad", f"{LOOPS}After=shop-db.service\n[Service]\nRestart={restart}\n")
     assert shop.outcome({"db": db, "web": web}).startswith("shop-db.service"), "the crashes of web are not the cause"
     assert shop.started[0] == "db 1"
-    assert shop.started.count("web bad") > FIRST_RESTARTS_MAX if restart == "always" else shop.started == ["db 1"]
+    assert shop.started.count("web bad") > LOOP_RESTARTS if restart == "always" else shop.started == ["db 1"]
 
 
 def test_a_unit_that_still_crashes_when_the_other_is_healthy_fails_the_release(shop: Shop) -> None:
     db = service("1", "Reachable=running\nHealthCheck=exec:/bin/check\n")
-    reason = shop.outcome({"db": db, "web": service("bad", f"{LOOPS}After=shop-db.service\n")})
-    assert reason == "shop-web.service: it keeps exiting with status 1 (15 restarts)"
+    web = service("bad", f"{LOOPS}After=shop-db.service\n[Service]\nRestartSec=5s\n").replace("30s", "5min")
+    began = shop.world.now
+    shop.release({"db": db, "web": web})
+    assert shop.ended(120)["reason"] == "shop-web.service: it keeps exiting with status 1 (12 restarts)"
+    assert CALM_S < shop.world.now - began < CALM_S + 15
 
 
 def test_a_rule_that_no_machine_meets_stops_no_service(shop: Shop) -> None:
