@@ -295,7 +295,7 @@ class UnitManager(Actor):
                 self._stop_unit()
             else:
                 self._load(new)
-        elif old.trial != new.trial and self.workload.link is not Link.OPENING:
+        elif (old.trial, old.insight) != (new.trial, new.insight) and self.workload.link is not Link.OPENING:
             self._executor.report()
         self._settle()
 

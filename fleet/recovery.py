@@ -73,6 +73,11 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     was_ready: bool = False
     #: Until when such a start counts as being at work, in seconds since 1970. It outlasts restarts, too.
     at_work_until: float = 0.0
+    #: When the first container that has worked on data began, and the restarts before it.
+    work_began: float = 0.0
+    restarts_before_work: int = 0
+    #: The start of this run is over, so none of its work counts as a migration any more.
+    is_settled: bool = False
 
     @property
     def start(self) -> tuple[str, int, int]:

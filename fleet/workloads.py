@@ -277,6 +277,10 @@ class Activity(NamedTuple):
     writes: Mapping[str, int] = MappingProxyType({})
     #: The connections whose peers are known to be databases.
     databases: frozenset[str] = frozenset()
+    #: The ports of their own ends, by which a database knows its clients.
+    client_ports: Mapping[str, int] = MappingProxyType({})
+    #: The names of the connections to databases that were closed a short time ago.
+    closed: frozenset[str] = frozenset()
 
 
 class Handle(Protocol):
@@ -352,6 +356,10 @@ class Handle(Protocol):
 
     def measure_activity(self, done: Callable[[Activity | None], None]) -> None:
         """Look at the container's processes. The result is None if that is impossible."""
+        done(None)
+
+    def read_inside(self, argv: list[str], done: Callable[[str | None], None]) -> None:
+        """Run a quick command in the container. The result is its output, or None if it has not succeeded."""
         done(None)
 
     def check_busy(self, done: CheckDone) -> None:

@@ -43,6 +43,7 @@ def placements_of(unit: str, item: Item) -> dict[str, Placement]:
         trial=record.trial,
         served=record.served,
         is_superseded=record.is_superseded,
+        insight=record.insight,
     )
     run = record.previous
     if run is None:
@@ -56,6 +57,7 @@ def placements_of(unit: str, item: Item) -> dict[str, Placement]:
         side=1 - record.side,
         trial=None,
         served=None,
+        insight=None,
         is_superseded=record.launched and run.hash != record.hash,
     )
     return {wanted.local_name: wanted, previous.local_name: previous}

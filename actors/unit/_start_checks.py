@@ -10,15 +10,14 @@ from msgspec.structs import replace
 from fleet.container import _start_checks as rules
 from fleet.container._start_checks import Awaited
 from fleet.container.slow_checks import patience
-from fleet.deploy._replacement import LOOP_RESTARTS
 from fleet.records import StateRecord
-from fleet.records.units import Served
+from fleet.records.units import Insight, Served
 from fleet.unitfile.spec import UnitSpec
 from fleet.workloads import HealthChanged
 
 from ._port_watch import PortWatch
 from ._slow_checks import passes_check
-from ._work_watch import WorkWatch
+from ._work_watch import Start, WorkWatch
 from .context import UnitContext
 
 #: Not a status of the engine: the container has no health check, and nothing more is awaited.
@@ -29,13 +28,15 @@ class StartChecks:
     """Runs the extra checks of one unit, one at a time, and passes their results to ``on_result``.
 
     What a run waits for is kept in its notes, so that the next host process neither repeats nor skips the wait.
-    ``served`` returns what visitors got from its predecessor, and ``on_change`` is called if :meth:`shown` has news.
+    ``served`` returns what visitors got from its predecessor, and ``insight`` what the leader says about its data.
+    ``on_change`` is called if :meth:`shown` has news.
     """
 
     def __init__(
         self,
         context: UnitContext,
         served: Callable[[], Served | None],
+        insight: Callable[[], Insight],
         on_result: Callable[[HealthChanged], None],
         on_change: Callable[[], None],
     ) -> None:
@@ -45,7 +46,7 @@ class StartChecks:
         self._on_result = on_result
         self._on_change = on_change
         self._ports = PortWatch(context, served, self._on_ports)
-        self._work = WorkWatch(context, on_change)
+        self._work = WorkWatch(context, insight, on_change)
         # The file of the run that is being watched.
         self._spec: UnitSpec | None = None
         # Since when its check passes although a required port is closed.
@@ -60,7 +61,8 @@ class StartChecks:
         expected = self._ports.expected(spec)
         if not (self._workload.notes.awaited or has_check or spec.is_checked) and expected.awaited:
             self._begin(spec, Awaited.PORT)
-        self._watch(spec, is_starting=has_check or spec.is_checked or self.is_starting, is_adopted=False)
+        is_checked = has_check or spec.is_checked
+        self._watch(spec, is_starting=is_checked or self.is_starting, has_check=is_checked, is_adopted=False)
         self._ports.begin(spec, rules.settling_limit(spec, has_check or spec.is_checked))
 
     @property
@@ -71,7 +73,7 @@ class StartChecks:
     def adopt(self, spec: UnitSpec) -> None:
         """Watch a container that was found running. One report without its work would end an overdue migration."""
         is_starting = self._workload.notes.is_unproven if rules.may_migrate(spec) else self.is_starting
-        self._watch(spec, is_starting=is_starting, is_adopted=True)
+        self._watch(spec, is_starting=is_starting, has_check=spec.is_checked, is_adopted=True)
 
     def resume(self, spec: UnitSpec) -> None:
         """Continue the checks of an adopted container."""
@@ -80,15 +82,20 @@ class StartChecks:
             self._begin(spec, Awaited(notes.awaited))
         self._ports.begin(spec)
 
-    def _watch(self, spec: UnitSpec, is_starting: bool, is_adopted: bool) -> None:
+    def watch_job(self, spec: UnitSpec, is_adopted: bool) -> None:
+        """Watch the container of a job, which has no checks."""
+        if spec.type == "oneshot" and rules.may_migrate(spec):
+            self._work.begin(spec, Start(), is_ready=False, is_adopted=is_adopted)
+
+    def _watch(self, spec: UnitSpec, is_starting: bool, has_check: bool, is_adopted: bool) -> None:
         self._spec = spec
         notes = self._workload.notes
-        if not is_starting or notes.was_ready:
-            return
-        if rules.may_migrate(spec):
+        is_ready = not is_starting or notes.was_ready
+        if rules.may_migrate(spec) and not is_ready:
             self._workload.note(replace(notes, is_unproven=True))
-        if rules.may_migrate(spec) or (spec.application and self._served() is not None):
-            self._work.begin(spec, partial(self._main_ports, spec), partial(self._has_started, spec), is_adopted)
+        if rules.may_migrate(spec) or (spec.application and self._served() is not None and not is_ready):
+            start = Start(partial(self._main_ports, spec), partial(self._has_started, spec), has_check)
+            self._work.begin(spec, start, is_ready, is_adopted)
 
     def _main_ports(self, spec: UnitSpec) -> tuple[int, ...]:
         """Return the ports at which a run answers once its start is over, or none if any port will do."""
@@ -154,11 +161,7 @@ class StartChecks:
                 shows_life=self._work.shows_life,
                 starting=True if is_excused else state.starting,
             )
-        if not self._work.is_at_work:
-            return state
-        has_failed = (state.health == "failing" and not state.starting) or state.restarts >= LOOP_RESTARTS
-        is_at_work = state.active in ("active", "activating") and not has_failed
-        return replace(state, is_at_work=is_at_work, awaits_statement=self._work.awaits_statement)
+        return self._work.shown(state)
 
     def serving_ports(self) -> tuple[int, ...]:
         """Return the open ports of a run that would be ready if it had all of its ports, and otherwise none."""
@@ -176,9 +179,9 @@ class StartChecks:
         self._workload.note(replace(self._workload.notes, awaited=awaited.value))
 
     def _note_ready(self) -> None:
-        self._work.cancel()
+        self._work.note_ready()
         if self._workload.notes.is_unproven:
-            self._workload.note(replace(self._workload.notes, is_unproven=False, was_ready=True, at_work_until=0.0))
+            self._workload.note(replace(self._workload.notes, is_unproven=False, was_ready=True))
 
     # -- ports --------------------------------------------------------------------------------------
 

@@ -1,7 +1,7 @@
-"""Watches a container that has never been ready, and keeps the times of what it shows.
+"""Watches a new container or job, and keeps the times of what it shows.
 
-``fleet/container/_work.py`` says what a look means. Work on data counts for one more ``deadline``, because a program
-has yet to boot after its migration. A sign of life counts for as long as the container's check takes to fail.
+``fleet/container/_work.py`` says what a look means. Work counts for some more time, because a program pauses between
+its steps and has yet to boot afterwards. A sign of life counts for as long as the container's check takes to fail.
 Neither counts in a clone, whose start is watched only to tell a wrong port from a slow start.
 """
 
@@ -9,26 +9,41 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from fleet.container._start_checks import may_migrate
-from fleet.container._work import LOOK_S, Look, Work
-from fleet.deploy._replacement import SERVED_DEADLINES
+from fleet.container._work import LOOK_S, PAUSE_S, Look, Stage, Verdict, Work, judge
+from fleet.deploy._replacement import LOOP_RESTARTS, SERVED_DEADLINES
 from fleet.ingress._hangs import HANG_S
+from fleet.records import StateRecord
+from fleet.records.units import Insight
 from fleet.unitfile.spec import UnitSpec
+from fleet.volumes import databases
 from fleet.workloads import Activity, LogPage
 
 from .context import UnitContext
 
+#: The seconds for which a run that is ready at once may boot before it migrates.
+_BOOT_S = 60.0
+
+
+class Start(NamedTuple):
+    """What the checks of a start know about it."""
+
+    #: The ports at which it answers once its start is over, or none if any port will do.
+    ports: Callable[[], Collection[int]] = tuple
+    #: Whether it serves another route, or passes its check, although it lacks a port.
+    serves_elsewhere: Callable[[], bool] = lambda: False
+    has_check: bool = False
+
 
 class WorkWatch:
-    """Follows the starts of one unit, and calls ``on_change`` when what it tells has changed."""
+    """Follows the containers of one unit, and calls ``on_change`` when what it tells has changed."""
 
-    def __init__(self, context: UnitContext, on_change: Callable[[], None]) -> None:
+    def __init__(self, context: UnitContext, insight: Callable[[], Insight], on_change: Callable[[], None]) -> None:
         self.shows_life = False
-        #: It has awaited one statement for so long that it may be waiting for a lock.
-        self.awaits_statement = False
         #: The ports on which the program accepts connections, even if only from its own container.
         self.accepting: tuple[int, ...] = ()
         #: When it last computed, or worked on data.
@@ -36,86 +51,210 @@ class WorkWatch:
         #: When it last worked on data.
         self.worked_at = -math.inf
         self._context = context
+        self._workload = context.workload
+        self._insight = insight
         self._on_change = on_change
+        # The file of the container that is being watched.
+        self._spec: UnitSpec | None = None
+        self._is_ready = False
+        # It has awaited one statement for so long that it may be waiting for a lock.
+        self._awaits_statement = False
+        # It has used a database or a volume, so the leader is asked for an insight.
+        self._uses_data = False
         # It grows when a watch begins and ends. The results of an earlier round are ignored.
         self._round = 0
 
     @property
     def is_at_work(self) -> bool:
-        """Whether the run has worked on data within its deadline, perhaps before its container was restarted."""
-        return self._context.ports.clock.wall() < self._context.workload.notes.at_work_until
+        """Whether the run has lately worked on data, perhaps before its container was restarted."""
+        return self._wall() < self._workload.notes.at_work_until
 
-    def begin(
-        self, spec: UnitSpec, ports: Callable[[], Collection[int]], has_started: Callable[[], bool], is_adopted: bool
-    ) -> None:
-        """Watch a start. One that an earlier host process has begun may have been at work until just now."""
-        self.cancel()
-        if is_adopted and may_migrate(spec):
-            self.shows_life = True
-            self._note_work(spec)
-        self._context.turns.start_task(self._watch(spec, ports, has_started, self._round))
+    def begin(self, spec: UnitSpec, start: Start, is_ready: bool, is_adopted: bool) -> None:
+        """Watch a container. One that an earlier host process has watched may have been at work until just now."""
+        self._forget()
+        notes = self._workload.notes
+        is_long_idle = not notes.at_work_until and self._age_s() > _BOOT_S
+        if notes.is_settled or (is_ready and is_long_idle):
+            return
+        self._spec = spec
+        self._is_ready = is_ready
+        if is_adopted and may_migrate(spec) and (notes.is_unproven or (is_ready and notes.at_work_until)):
+            self.shows_life = not is_ready
+            self._note_work(PAUSE_S if is_ready else spec.update.deadline)
+        self._uses_data = is_adopted and self.is_at_work
+        self._context.turns.start_task(self._watch(spec, start, self._round))
+
+    def note_ready(self) -> None:
+        """Go on watching a run that has become ready only if it may be migrating all the same."""
+        spec = self._spec
+        if spec is None or self._is_ready:
+            return
+        self._is_ready = True
+        self.shows_life = False
+        self._limit_work(PAUSE_S)
+        if not may_migrate(spec):
+            self._forget()
+        elif databases.written(spec):
+            self._settle()
 
     def cancel(self) -> None:
-        """End the watch, because the run is ready or its container has ended."""
+        """End the watch, because the container ends. A start may exit once after its migration, and then boot."""
+        if self._spec is not None:
+            notes = self._workload.notes
+            if self._spec.type == "oneshot" or notes.restarts != notes.restarts_before_work:
+                self._limit_work(0.0)
+        self._forget()
+
+    def shown(self, state: StateRecord) -> StateRecord:
+        """Return a state with what is known about the work of its run."""
+        until = self._workload.notes.at_work_until
+        if not (until or self._uses_data):
+            return state
+        is_at_work = self.is_at_work and state.active in ("active", "activating")
+        return replace(
+            state,
+            is_at_work=is_at_work,
+            work_ended=0.0 if self.is_at_work else until,
+            awaits_statement=self._awaits_statement if is_at_work else None,
+            uses_data=self._uses_data,
+        )
+
+    def _forget(self) -> None:
         self._round += 1
+        self._spec = None
         self.shows_life = False
-        self.awaits_statement = False
+        self._awaits_statement = False
+        self._uses_data = False
         self.accepting = ()
         self.busy_at = -math.inf
         self.worked_at = -math.inf
 
-    async def _watch(
-        self, spec: UnitSpec, ports: Callable[[], Collection[int]], has_started: Callable[[], bool], round_: int
-    ) -> None:
-        assert spec.container is not None
+    def _settle(self) -> None:
+        """End the watch for the rest of the run, so that its later work never counts."""
+        self._limit_work(0.0)
+        self._forget()
+        self._workload.note(replace(self._workload.notes, is_settled=True))
+
+    async def _watch(self, spec: UnitSpec, start: Start, round_: int) -> None:
         turns = self._context.turns
-        silence_s = spec.container.health_interval * spec.container.health_retries + LOOK_S
-        read_until = self._context.workload.notes.began
+        read_until = self._workload.notes.began
         work = Work(turns.now())
         alive_at = turns.now() if self.shows_life else -math.inf
         told = self._told()
-        while True:
+        while round_ == self._round:
             await turns.sleep(LOOK_S)
             activity = await self._measure() if round_ == self._round else None
-            lines = (await self._read_log(read_until)).lines if activity is not None else ()
+            needs_log = activity is not None and self._workload.notes.is_unproven
+            lines = (await self._read_log(read_until)).lines if needs_log else ()
             if round_ != self._round:
                 return
             printed_at = max((line.time for line in lines), default=read_until)
-            look = Look(answers=True)
+            changes = self._insight().changes
+            busy_ports = changes.busy_ports if changes is not None else None
+            look = Look()
             if activity is not None:
-                look = work.note(activity, printed_at > read_until, ports(), turns.now(), has_started())
+                look = work.note(activity, printed_at > read_until, turns.now(), busy_ports)
             read_until = max(read_until, printed_at)
-            if look.works_on_data and may_migrate(spec):
-                self._note_work(spec)
-            if look.is_busy:
-                self.busy_at = turns.now()
-            if may_migrate(spec) and (look.shows_life or (self.is_at_work and not look.answers)):
-                alive_at = turns.now()
-            self.shows_life = turns.now() - alive_at < silence_s and self._has_time_left(spec)
-            self.awaits_statement = look.statement_s >= HANG_S
             self.accepting = activity.accepting if activity is not None else ()
+            answers = activity is None or (bool(self.accepting) and set(start.ports()).issubset(self.accepting))
+            if look.is_busy and not answers:
+                self.busy_at = turns.now()
+            if may_migrate(spec):
+                self._follow_work(spec, start, look, answers)
+            # Once a program accepts connections somewhere, its lines may be those of its health check.
+            is_alive = look.is_busy or self.is_at_work or (look.stirs and not self.accepting)
+            if is_alive and not answers:
+                alive_at = turns.now()
+            is_lately_alive = turns.now() - alive_at < _silence_s(spec) and self._has_time_left(spec)
+            self.shows_life = self._workload.notes.is_unproven and is_lately_alive
+            if self._is_over(spec):
+                self._settle()
             if told != (told := self._told()):
                 self._on_change()
             if activity is None and not (self.is_at_work or self.shows_life):
                 return
 
+    def _stage(self, spec: UnitSpec, start: Start, answers: bool) -> Stage:
+        if self._is_ready:
+            return Stage.READY if self._insight().is_new and not self._has_proven_itself(start) else Stage.STARTED
+        if self.accepting and not answers and start.serves_elsewhere():
+            return Stage.STARTED
+        is_expected = bool(start.ports() or databases.written(spec))
+        return Stage.CLOSED if is_expected and not answers else Stage.UNREADY
+
+    def _has_proven_itself(self, start: Start) -> bool:
+        """Return whether a ready run is a server that has passed its check. A worker's check says less."""
+        return self._is_ready and start.has_check and bool(self.accepting)
+
+    def _follow_work(self, spec: UnitSpec, start: Start, look: Look, answers: bool) -> None:
+        """Prolong the time for which the run is at work, if a look gives a reason, or shorten it."""
+        notes = self._workload.notes
+        insight = self._insight()
+        is_young = self._age_s() < SERVED_DEADLINES * spec.update.deadline
+        has_used_data = self._uses_data or look.talks or look.writes_steadily
+        self._uses_data = has_used_data and (is_young or self.is_at_work) and not databases.written(spec)
+        verdict = judge(look, self._stage(spec, start, answers), insight.changes)
+        if spec.type == "oneshot" and not insight.is_new:
+            verdict = Verdict.NO_WORK  # It runs by a timer, or by hand.
+        if notes.work_began and notes.restarts >= notes.restarts_before_work + LOOP_RESTARTS:
+            verdict = Verdict.NO_WORK  # Its migration keeps failing.
+        seconds = self._allowance_s(spec, answers)
+        self._limit_work(seconds)
+        if verdict is Verdict.MIGRATION:
+            self._note_work(seconds)
+        elif verdict is Verdict.LOOK_ALIKE:
+            limit = (notes.work_began or notes.began) + SERVED_DEADLINES * spec.update.deadline
+            if self._wall() < limit:
+                self._note_work(min(seconds, limit - self._wall()))
+        elif self._has_proven_itself(start) and not look.statement_s:
+            self._settle()
+            return
+        self._awaits_statement = look.statement_s >= HANG_S
+
+    def _allowance_s(self, spec: UnitSpec, answers: bool) -> float:
+        """Return the seconds for which work counts. Behind an open port, a check soon tells whether it has booted."""
+        if self._is_ready:
+            return PAUSE_S
+        if answers:
+            return max(PAUSE_S, min(self._age_s(), _silence_s(spec), spec.update.deadline))
+        return spec.update.deadline
+
+    def _is_over(self, spec: UnitSpec) -> bool:
+        """Return whether the work of a ready run has ended or has never begun, or a job is none of a release."""
+        if self._spec is None or self.is_at_work:
+            return False
+        if spec.type == "oneshot":
+            return self._age_s() > _BOOT_S and not self._insight().is_new
+        return self._is_ready and (self.worked_at > -math.inf or self._age_s() > _BOOT_S)
+
     def _has_time_left(self, spec: UnitSpec) -> bool:
         """Return whether signs of life still count. After that, a failing check ends a move or raises an alert."""
-        notes = self._context.workload.notes
-        deadlines = SERVED_DEADLINES if notes.is_on_trial else 1
-        return self.is_at_work or self._context.ports.clock.wall() < notes.began + deadlines * spec.update.deadline
+        deadlines = SERVED_DEADLINES if self._workload.notes.is_on_trial else 1
+        return self.is_at_work or self._age_s() < deadlines * spec.update.deadline
 
-    def _told(self) -> tuple[bool, bool, bool]:
-        return self.is_at_work, self.shows_life, self.awaits_statement
+    def _told(self) -> tuple[bool, ...]:
+        return self.is_at_work, self.shows_life, self._awaits_statement, self._uses_data
 
-    def _note_work(self, spec: UnitSpec) -> None:
+    def _note_work(self, seconds: float) -> None:
         self.worked_at = self._context.turns.now()
-        workload = self._context.workload
-        until = round(self._context.ports.clock.wall() + spec.update.deadline, 3)
-        workload.note(replace(workload.notes, at_work_until=max(until, workload.notes.at_work_until)))
+        notes = self._workload.notes
+        if not notes.work_began:
+            notes = replace(notes, work_began=notes.began, restarts_before_work=notes.restarts)
+        self._workload.note(replace(notes, at_work_until=max(round(self._wall() + seconds, 3), notes.at_work_until)))
+
+    def _limit_work(self, seconds: float) -> None:
+        notes = self._workload.notes
+        until = math.floor((self._wall() + seconds) * 1000) / 1000
+        self._workload.note(replace(notes, at_work_until=min(until, notes.at_work_until)))
+
+    def _wall(self) -> float:
+        return self._context.ports.clock.wall()
+
+    def _age_s(self) -> float:
+        return self._wall() - self._workload.notes.began
 
     async def _measure(self) -> Activity | None:
-        handle = self._context.workload.handle
+        handle = self._workload.handle
         activity: Activity | None = await self._context.turns.outcome(
             lambda done: handle.measure_activity(lambda found: done(found, None))
         )
@@ -127,3 +266,9 @@ class WorkWatch:
             lambda done: context.ports.processes.read_log(context.unit, 1, "", since, lambda found: done(found, None))
         )
         return page
+
+
+def _silence_s(spec: UnitSpec) -> float:
+    """Return the seconds that the check of a container takes to fail."""
+    assert spec.container is not None
+    return spec.container.health_interval * spec.container.health_retries + LOOK_S

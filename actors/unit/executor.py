@@ -14,7 +14,7 @@ from fleet import workloads
 from fleet.causes import OF_PULLS, Cause
 from fleet.container.kept import may_prevent_start
 from fleet.images.names import shortened
-from fleet.records.units import Served
+from fleet.records.units import Insight, Served
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
@@ -80,7 +80,7 @@ class Executor:
         self.sessions = Sessions(turns, ports.rng, workload.end_session)
         self._health = Health(turns, ports, self.commands, self.report)
         self._healer = Healer(context, self._heal)
-        self._start_checks = StartChecks(context, self._served, self._on_start_check, self.report)
+        self._start_checks = StartChecks(context, self._served, self._insight, self._on_start_check, self.report)
         slow_checks = self._slow_checks = SlowChecks(context, self._on_verdict)
         self.status = Status(
             context,
@@ -121,6 +121,12 @@ class Executor:
         """Return what the predecessor of the current run has served, according to the newest placement."""
         assigned = self.status.assigned
         return assigned.served if assigned is not None and assigned.start == self._workload.notes.start else None
+
+    def _insight(self) -> Insight:
+        """Return what the newest placement says about the data of the current run."""
+        assigned = self.status.assigned
+        is_current = assigned is not None and assigned.start == self._workload.notes.start
+        return (assigned.insight if assigned is not None and is_current else None) or Insight()
 
     def reset(self, service: Service) -> None:
         """Replace an idle service with a fresh one that has not been started, keeping the count of restarts."""
@@ -172,6 +178,8 @@ class Executor:
             self._health.on_engine_check("starting", "")
         if found.main and service.active != "deactivating":
             self._start_checks.adopt(service.spec)
+        elif found.steps and service.sub is Sub.START:
+            self._start_checks.watch_job(service.spec, is_adopted=True)
         self.act(actions)
         if found.main and service.active != "deactivating":
             self._start_checks.resume(service.spec)
@@ -304,6 +312,8 @@ class Executor:
             if self.service is not None:
                 self._start_checks.on_started(self.service.spec, has_check=self._health.status != "none")
                 self.act(self.service.main_started())
+        elif self.service is not None and self.service.sub is Sub.START:
+            self._start_checks.watch_job(self.service.spec, is_adopted=False)
         self.report()
 
     def _on_exit(self, is_main: bool, notify: Callable[[Service], list[Action]]) -> None:
@@ -448,7 +458,7 @@ class Executor:
             self._health.fatal = ""
         if service.is_idle or is_restarting:
             self._healer.cancel()
-        if service.is_idle or is_restarting or service.active == "deactivating":
+        if service.is_idle or is_restarting or service.active == "deactivating" or service.sub is Sub.EXITED:
             self._start_checks.cancel()
             self._slow_checks.cancel()
         if (service.is_idle or is_restarting) and workload.link is Link.UP:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from fleet.records import EndpointRecord, StateRecord
 from fleet.records._sides import name_on_side
-from fleet.records.units import Served
+from fleet.records.units import Insight, Served
 from fleet.sessions import Channel, Execute
 from fleet.unitfile.draft import MachineSpecifiers
 
@@ -43,6 +43,7 @@ class Placement:
     trial: float | None = None  # while this run is on trial: the seconds for which it must stay ready
     served: Served | None = None  # what its predecessor has served, until this run is ready
     is_superseded: bool = False  # a newer version has started, so this one must not start again
+    insight: Insight | None = None
 
     @property
     def local_name(self) -> str:

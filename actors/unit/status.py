@@ -18,6 +18,7 @@ from fleet.service_types import Exit, Sub
 from fleet.unitfile.spec import UnitSpec
 from fleet.withdrawal import WITHDRAWING, WITHDRAWN
 
+from ._database_watch import DatabaseWatch
 from ._trial import TrialWatch
 from ._volume_data import VolumeData
 from ._writes import Writes
@@ -83,6 +84,7 @@ class Status:
         # When the run was first seen to be ready after it had been up without that, or None while it is not ready.
         self._ready_at: float | None = 0.0
         self._trial = TrialWatch(context, on_change)
+        self._database = DatabaseWatch(context, on_change)
         self._writes = Writes(context, on_change)
         self._volume_data = VolumeData(context, on_change)
         self._reporter = Reporter(
@@ -140,6 +142,9 @@ class Status:
             state = replace(state, has_written_files=True)
         if service is not None and self._volume_data.is_absent(service.spec, self.has_unnamed_volumes):
             state = replace(state, has_empty_volumes=True)
+        insight = self.assigned.insight if self.assigned is not None else None
+        is_probed = insight is not None and insight.is_probed
+        state = self._database.shown(state, service.spec if service is not None and is_probed else None)
         if self.naming.name:
             state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
         if service is not None and self._slowness() is not Slowness.NONE:

@@ -136,7 +136,7 @@ def has_own_ports(spec: UnitSpec) -> bool:
 def may_migrate(spec: UnitSpec) -> bool:
     """Return whether the start of a unit may change data that is worth protecting, which that of a clone is not."""
     container = spec.container
-    return container is not None and bool(spec.application) and spec.type != "oneshot" and not container.is_sealed
+    return container is not None and bool(spec.application) and not container.is_sealed
 
 
 def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expected:

@@ -1,21 +1,28 @@
-"""Tells what one look at a starting container shows: work on data, a mere sign of life, or nothing. Pure.
+"""Tells what one look at a new container shows, and whether that is a migration. Pure.
 
-Work on data is the only reason for which a release waits without a limit, so heartbeats and logs must never count as
-such. A sign of life needs no such care, because the deadline limits it.
+A migration is the only reason for which a release waits without a limit, so heartbeats and logs must never count as
+one. What merely looks like a migration, and a sign of life, need less care, because deadlines limit them.
 
 See docs/decisions/releases.md#the-guesses.
 """
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterable
+from collections.abc import Collection
+from enum import Enum, auto
 from typing import NamedTuple
 
+from ..records.units import DataChanges
 from ..workloads import Activity, Exchange
 
-#: The seconds between two looks at a starting container.
+#: The seconds between two looks at a new container.
 LOOK_S = 2.0
+#: The longest pause between two steps of a migration, and between two reports on a running statement.
+PAUSE_S = 15.0
+#: The seconds from which a statement is long. One that follows another is recognized within a pause.
+_LONG_STATEMENT_S = PAUSE_S - 3 * LOOK_S
 #: The share of a core that counts as computing. An idle runtime takes a few percent.
 _CPU_SHARE = 0.1
 #: The messages per second in both directions of one connection, or the writes to one file, that no heartbeat exceeds.
@@ -26,66 +33,122 @@ _LOG = re.compile(r"\.log$|/logs?/")
 _FILES_MAX = 4096
 
 
-class Look(NamedTuple):
-    """What a start has done since the previous look."""
+class Stage(Enum):
+    """How far a run has come. The further it is, the more of its activity may be for visitors or jobs."""
 
-    #: It accepts connections wherever it is expected, so its health check is the judge. Nothing else counts then.
-    answers: bool = False
-    shows_life: bool = False
-    #: It computes, or uses its database or its volume.
-    is_busy: bool = False
-    works_on_data: bool = False
+    #: The port at which it is expected is still closed.
+    CLOSED = auto()
+    #: It is not ready, and its port is open or it has none.
+    UNREADY = auto()
+    #: It counts as ready, but nothing shows that its start is over.
+    READY = auto()
+    #: Its start is over, or it repeats one that is.
+    STARTED = auto()
+
+
+class Verdict(Enum):
+    """What a look means."""
+
+    NO_WORK = auto()
+    #: A migration looks like this, but so do a worker's jobs.
+    LOOK_ALIKE = auto()
+    MIGRATION = auto()
+
+
+class Look(NamedTuple):
+    """What a run has done since the previous look."""
+
+    computes: bool = False
+    #: It has printed something, written to a log, or kept a connection open.
+    stirs: bool = False
+    writes_steadily: bool = False
+    #: It has awaited answers at both looks, or has exchanged more messages than a heartbeat does.
+    queries_steadily: bool = False
+    #: It keeps exchanging messages with a database on one connection, at any pace.
+    keeps_querying: bool = False
+    #: It has lately connected to what may be a database, or sent something there.
+    talks: bool = False
     #: The seconds for which it has awaited the answer to one statement.
     statement_s: float = 0.0
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether it computes, or is occupied with its database or its volume."""
+        return self.computes or self.writes_steadily or self.queries_steadily
+
+
+def judge(look: Look, stage: Stage, changes: DataChanges | None) -> Verdict:
+    """Decide whether a run migrates. ``changes`` is what its application's databases say, if they can be asked."""
+    if look.statement_s >= _LONG_STATEMENT_S:
+        return Verdict.MIGRATION
+    if stage is Stage.STARTED:
+        return Verdict.NO_WORK
+    if stage is Stage.CLOSED and (look.queries_steadily or look.writes_steadily):
+        return Verdict.MIGRATION
+    if changes is None:
+        may_change_rows = look.queries_steadily or (look.keeps_querying and stage is not Stage.READY)
+    elif look.talks and changes.schema:
+        return Verdict.MIGRATION
+    else:
+        may_change_rows = look.talks and changes.rows
+    return Verdict.LOOK_ALIKE if may_change_rows or look.writes_steadily or look.statement_s else Verdict.NO_WORK
 
 
 class _Connection(NamedTuple):
     """What is remembered of a connection from one look to the next."""
 
     exchange: Exchange
+    #: When the program was last seen to have sent something, and its peer.
+    sent_at: float
+    received_at: float = -math.inf
     #: Its peer owes an answer, and has done so since this time. None if it does not.
     awaited_since: float | None = None
+    #: Only the database's reports, or its own word, show that it owes the answer.
+    is_inferred: bool = False
+    #: The looks at which a database had sent more, since the program has last sent anything.
+    reports: int = 0
     #: The program has gone on sending without an answer, as it does to a log server.
     is_one_way: bool = False
     is_lively: bool = False
+    #: Its peer is a database, whose previous answer was at most a pause ago.
+    is_paced: bool = False
 
 
 class Work:
-    """Follows one start. All evidence must last for two looks, so that the attempts of a retry loop do not count."""
+    """Follows one container. A connection must last for two looks, so that a retry loop's attempts only talk."""
 
     def __init__(self, now: float) -> None:
         self._looked_at = now
+        self._talked_at = -math.inf
         self._cpu_s: dict[int, float] = {}
         self._connections: dict[str, _Connection] = {}
+        self._closed: frozenset[str] = frozenset()
         self._files: set[str] = set()
         self._was_writing = False
 
-    def note(
-        self, activity: Activity, has_output: bool, ports: Iterable[int], now: float, has_started: bool = False
-    ) -> Look:
-        """Take a look. ``ports`` are those at which the program is expected, or none if that is unknown.
-
-        A program that has started, although it lacks a port, may serve visitors or poll for jobs for ever. So only a
-        long statement is work then.
-        """
+    def note(self, activity: Activity, has_output: bool, now: float, busy_ports: Collection[int] | None = None) -> Look:
+        """Take a look. ``busy_ports`` are the ports of the clients whose statements run, if the database has told."""
         elapsed_s = now - self._looked_at
         self._looked_at = now
-        computes = self._note_processes(activity, elapsed_s)
-        writes_steadily = self._note_writes(activity, elapsed_s)
         before = self._connections
         self._connections = {
-            name: _followed(before.get(name), activity, name, elapsed_s, now) for name in activity.connections
+            name: _followed(before.get(name), activity, name, elapsed_s, now, busy_ports)
+            for name in activity.connections
         }
-        if activity.accepting and set(ports).issubset(activity.accepting):
-            return Look(answers=True)
+        if activity.closed - self._closed or any(one.sent_at == now for one in self._connections.values()):
+            self._talked_at = now
+        self._closed = activity.closed
         lasting = [(before[name], one) for name, one in self._connections.items() if name in before]
-        works = writes_steadily or any(_is_working(earlier, later) for earlier, later in lasting)
-        statement_s = max((now - one.awaited_since for _, one in lasting if one.awaited_since is not None), default=0.0)
-        # Once a program accepts connections somewhere, its lines may be those of its health check.
-        is_alive = not activity.accepting and (has_output or bool(lasting) or any(map(_LOG.search, activity.writes)))
-        is_busy = works or computes
-        works_on_data = statement_s > 0 if has_started and activity.accepting else works
-        return Look(False, is_busy or is_alive, is_busy, works_on_data, statement_s)
+        statements = (now - one.awaited_since for _, one in lasting if one.awaited_since is not None)
+        return Look(
+            computes=self._note_processes(activity, elapsed_s),
+            stirs=has_output or bool(lasting) or any(map(_LOG.search, activity.writes)),
+            writes_steadily=self._note_writes(activity, elapsed_s),
+            queries_steadily=any(_is_working(earlier, later) for earlier, later in lasting),
+            keeps_querying=any(one.is_paced and one.sent_at == now for _, one in lasting),
+            talks=now - self._talked_at < PAUSE_S,
+            statement_s=max(statements, default=0.0),
+        )
 
     def _note_processes(self, activity: Activity, elapsed_s: float) -> bool:
         lasting = activity.cpu_s.keys() & self._cpu_s.keys()
@@ -105,23 +168,51 @@ class Work:
         return was_writing and is_writing
 
 
-def _followed(known: _Connection | None, activity: Activity, name: str, elapsed_s: float, now: float) -> _Connection:
+def _followed(
+    known: _Connection | None,
+    activity: Activity,
+    name: str,
+    elapsed_s: float,
+    now: float,
+    busy_ports: Collection[int] | None,
+) -> _Connection:
     """Return what is known about a connection after another look. A peer that has never spoken owes no answer."""
     exchange = activity.exchanges.get(name, Exchange())
     is_awaiting = name in activity.awaiting and exchange.received > 0
     if known is None:
-        return _Connection(exchange, now if is_awaiting else None)
+        return _Connection(exchange, now, awaited_since=now if is_awaiting else None)
+    is_database = name in activity.databases
     sent = exchange.sent - known.exchange.sent
     received = exchange.received - known.exchange.received
-    if known.awaited_since is not None and not (sent or received):
-        is_awaiting = True  # Only an answer ends the wait, although a keepalive probe can hide who spoke last.
     sends_on = known.is_one_way or (known.awaited_since is not None and sent > 0)
-    is_one_way = sends_on and not received and name not in activity.databases  # A bulk import is answered at its end.
-    is_lively = received > 0 and sent + received > _HEARTBEATS_PER_S * elapsed_s
-    if not is_awaiting or is_one_way:
-        return _Connection(exchange, None, is_one_way, is_lively)
-    is_same_statement = known.awaited_since is not None and not received
-    return _Connection(exchange, known.awaited_since if is_same_statement else now, False, is_lively)
+    seen = _Connection(
+        exchange,
+        sent_at=now if sent else known.sent_at,
+        received_at=now if received else known.received_at,
+        reports=known.reports + bool(received) if is_database and not sent else 0,
+        is_one_way=sends_on and not received and not is_database,  # A bulk import is answered at its end.
+        is_lively=received > 0 and sent + received > _HEARTBEATS_PER_S * elapsed_s,
+        is_paced=is_database and now - known.received_at <= PAUSE_S,
+    )
+    if not sent and _is_running(seen, activity.client_ports.get(name), now, busy_ports):
+        return seen._replace(awaited_since=seen.sent_at, is_inferred=True)
+    if known.awaited_since is not None and not (known.is_inferred or sent or received):
+        is_awaiting = True  # Only an answer ends the wait, although a keepalive probe can hide who spoke last.
+    if not is_awaiting or seen.is_one_way:
+        return seen
+    is_same_statement = known.awaited_since is not None and not (sent and received)
+    return seen._replace(awaited_since=known.awaited_since if is_same_statement else now)
+
+
+def _is_running(connection: _Connection, port: int | None, now: float, busy_ports: Collection[int] | None) -> bool:
+    """Return whether a statement runs although the database has spoken last, as it does to report its progress.
+
+    The first data may be the answer. Notifications look like reports, unless the database says that nothing runs.
+    """
+    keeps_reporting = connection.reports > 1 and now - connection.received_at < PAUSE_S
+    if busy_ports is None:
+        return keeps_reporting
+    return port in busy_ports or (keeps_reporting and bool(busy_ports))
 
 
 def _is_working(earlier: _Connection, later: _Connection) -> bool:

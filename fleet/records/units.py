@@ -48,6 +48,26 @@ class Served(Record, frozen=True, omit_defaults=True):
     is_optional: bool = False
 
 
+class DataChanges(Record, frozen=True, omit_defaults=True):
+    """What a database says about the last seconds."""
+
+    schema: bool = False
+    rows: bool = False
+    #: The ports of the clients whose statements have been running for some time.
+    busy_ports: tuple[int, ...] = ()
+
+
+class Insight(Record, frozen=True, omit_defaults=True):
+    """What the leader tells a machine while a new run uses data; see ``actors/leader/scheduling/_insights.py``."""
+
+    #: A release has started this run, so it may migrate even while it is ready.
+    is_new: bool = False
+    #: What changes in its application's databases, if they can be asked.
+    changes: DataChanges | None = None
+    #: This unit is such a database, and its machine has to ask it.
+    is_probed: bool = False
+
+
 class PreviousRun(Record, frozen=True, omit_defaults=True):
     """The run of a service that keeps running, on the other side, while the wanted one is on trial."""
 
@@ -166,6 +186,7 @@ class PlaceRecord(Record, frozen=True, omit_defaults=True):
     is_superseded: bool = False  # as in the unit's record
     #: The unit has written a file or an unnamed volume here. Unlike its state, this outlasts the machine's lease.
     has_loose_data: bool = False
+    insight: Insight | None = None
 
     def __post_init__(self) -> None:
         """Placements of units with the same file share its text in memory."""
@@ -249,9 +270,13 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     closed_ports: tuple[int, ...] = ()  # those of its HTTP routes, if it gets visitors although none is open
     ready_at: float = 0.0  # when it became ready, if that was after ``since``
     is_unproven: bool = False  # its start may change data, and it has never been ready
-    is_at_work: bool = False  # such a start has worked on data within its deadline; see ``fleet/container/_work.py``
-    #: When ``is_at_work`` last ended in this run, or 0.
+    is_at_work: bool = False  # it migrates, or may; see ``fleet/container/_work.py``
+    #: When ``is_at_work`` has ended. It is 0 until then.
     work_ended: float = 0.0
+    #: It is being watched, and has used a database or a volume.
+    uses_data: bool = False
+    #: Of a database, while its placement asks for that and it answers.
+    data_changes: DataChanges | None = None
     #: It does something, although perhaps nothing useful.
     shows_life: bool = False
     #: It may be waiting for a lock. Only a start at work states this.

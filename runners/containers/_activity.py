@@ -64,15 +64,18 @@ def measure(pid: int, writes: VolumeWrites | None = None) -> Activity:
     backends = _backends.serving({row["local"]: inode for inode, row in rows.items()}, peers)
     awaiting = {inode for inode, row in rows.items() if _pauses(row).awaits_answer}
     awaiting.update(inode for inode, backend in backends.items() if backend.is_busy)
-    exchanges = {inode: Exchange(received=backend.wakeups) for inode, backend in backends.items()}
+    exchanges = {inode: Exchange(backend.wakeups, backend.wakeups) for inode, backend in backends.items()}
     exchanges.update((inode, _exchange(row)) for inode, row in rows.items())
+    databases = frozenset(socket.inode for socket in own if socket.peer_port in _DATABASES).union(backends)
     return Activity(
         cpu_s={process: count / os.sysconf("SC_CLK_TCK") for process, count in ticks.items()},
         connections=connections.union(peers.values()),
         accepting=tuple(sorted({socket.port for socket in own if socket.is_listening and not socket.backlog})),
         awaiting=frozenset(awaiting),
         exchanges=exchanges,
-        databases=frozenset(socket.inode for socket in own if socket.peer_port in _DATABASES).union(backends),
+        databases=databases,
+        client_ports={socket.inode: socket.port for socket in own if socket.inode in databases},
+        closed=listeners.closed_inside(pid, _DATABASES),
         writes=writes.take(processes) if writes is not None else {},
     )
 

@@ -20,6 +20,8 @@ _POLL_S_MIN = 0.02
 _POLL_S_MAX = 0.5
 #: The seconds that a port has to accept a connection.
 _CONNECT_S = 0.5
+#: The seconds that a quick command may take.
+_COMMAND_S = 30.0
 
 
 def passes_health_check(engine: Engine, container: str, interval_s: float, patience_s: float) -> bool | None:
@@ -57,6 +59,15 @@ def _run(engine: Engine, container: str, words: Sequence[str], timeout_s: float)
         is_late = time.monotonic() > deadline
         if is_late and pid and visible_start(pid, container):
             send_signal([pid, *descendants(pid)], signal.SIGKILL)
+
+
+def output_of(engine: Engine, container: str, argv: list[str]) -> str | None:
+    """See :meth:`fleet.workloads.Handle.read_inside`."""
+    try:
+        output, status = engine.run_inside(container, argv, {}, _COMMAND_S)
+    except EngineUnavailable, Refused:
+        return None
+    return None if status else output.decode(errors="replace")
 
 
 def is_listening(container: ContainerState, ports: Sequence[int]) -> bool:

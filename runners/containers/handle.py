@@ -289,6 +289,12 @@ class ContainerHandle(Handle):
             self._writes = VolumeWrites(self._current.pid)
         self._look(partial(_activity.measure, writes=self._writes), done)
 
+    def read_inside(self, argv: list[str], done: Callable[[str | None], None]) -> None:
+        if self._current is None:
+            done(None)
+        else:
+            self._check(partial(_checks.output_of, self._engine, self._current.id, argv), done)
+
     def check_busy(self, done: CheckDone) -> None:
         self._look(_activity.is_busy, done)
 

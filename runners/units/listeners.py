@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import NamedTuple
@@ -20,6 +20,7 @@ ENGINES = frozenset({"dockerd", "docker-proxy", "rootlesskit", "rootlessport"})
 HIDDEN = "a process of another user"
 _LISTENING = "0A"
 _ESTABLISHED = "01"
+_TIME_WAIT = "06"
 #: The address of Docker's resolver in a container's network namespace.
 _RESOLVER = ip_address("127.0.0.11")
 #: The state of a UDP socket that is bound, and has no single peer.
@@ -85,6 +86,12 @@ def sockets_inside(pid: int) -> list[Socket]:
             peer_port, backlog = (int(field.partition(":")[2], 16) for field in (fields[2], fields[4]))
             found.append(Socket(fields[9], int(port, 16), peer_port, backlog))
     return found
+
+
+def closed_inside(pid: int, peer_ports: Collection[int]) -> frozenset[str]:
+    """Return the own ends of the connections to these ports that were closed in a process's network within a minute."""
+    rows = (fields for table in ("tcp", "tcp6") for fields in _rows(table, pid) if fields[3] == _TIME_WAIT)
+    return frozenset(fields[1] for fields in rows if int(fields[2].partition(":")[2], 16) in peer_ports)
 
 
 def open_ports(pid: int, others: Iterable[int]) -> tuple[str, ...]:

@@ -21,6 +21,7 @@ from fleet.volumes.writes import beyond, written, written_by
 
 from ...stored_units import dumped
 from . import sidecars
+from ._insights import insight_for
 from ._served import is_releasing, served_before
 from .inventory import moves_of
 from .new_jobs import reboot_hold
@@ -118,6 +119,7 @@ def place_value(
         served=served_before(view, unit, machine, stored),
         is_superseded=wanted.is_superseded and is_releasing(view, spec),
         has_loose_data=_has_loose_data(view, unit, machine, stored),
+        insight=insight_for(view, unit, machine),
     )
     return dumped(record)
 

@@ -59,6 +59,7 @@ from metrics.sample import Sample
 from ...ports import Ports
 from ...replica.messages import Silent, Unrenewed
 from ..leader_actor import NotWritten
+from ._insights import concerned_by
 from ._phases import Phases, UpdatePhases
 from ._served import is_awaited
 from ._trials import is_on_trial
@@ -372,6 +373,9 @@ class CoreScheduler(ViewKeeper):
             if item is None:
                 self._room_changed = True
             self._due.add([unit])
+            self._schedule_pass()
+        if view is not None and (concerned := concerned_by(view, unit, item)):
+            self._due.add(concerned)
             self._schedule_pass()
         if item is not None and unit in self._recovering:
             state = StateRecord.load(item.value)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.container._work import LOOK_S, Work
+from fleet.container._work import LOOK_S, Stage, Verdict, Work, judge
+from fleet.records.units import DataChanges
 from fleet.workloads import Activity, Exchange
 
 IDLE = Activity({1: 0.0})
@@ -14,6 +15,12 @@ def connected(sent, received, has_spoken_last=False, name="db", accepting=()):
     connections = frozenset({name})
     awaiting = connections if has_spoken_last else frozenset()
     return Activity({}, connections, accepting, awaiting, exchanges={name: Exchange(sent, received)})
+
+
+def querying(sent, received, has_spoken_last=False):
+    """Return the activity of a client whose peer is known to be a database."""
+    known = {"databases": frozenset({"db"}), "client_ports": {"db": 40_000}}
+    return connected(sent, received, has_spoken_last)._replace(**known)
 
 
 def writing(files):
@@ -26,7 +33,8 @@ WORK = {
     "a statement that a keepalive probe hides": lambda n: (connected(4, 3, n == 1), False),
     "a statement beside a port for metrics": lambda n: (connected(4, 3, True, accepting=(9100,)), False),
     "statements of some seconds each": lambda n: (connected(4 + n // 2, 3 + n // 2, True), False),
-    "a bulk import": lambda n: (connected(50 * n, 3, True)._replace(databases=frozenset({"db"})), False),
+    "a bulk import": lambda n: (querying(50 * n, 3, True), False),
+    "a progress report every five seconds": lambda n: (querying(4, 4 + 2 * n // 5), False),
     "many quick statements": lambda n: (connected(20 * n, 20 * n), False),
     "many writes to one file": lambda n: (writing({"/data/site.db": 30}), False),
     "a further file at each look": lambda n: (writing({f"/data/catalog/{n}.webp": 1}), False),
@@ -48,22 +56,79 @@ NOTHING = {
     "a silent retry loop": lambda n: (connected(2, 1, True, f"attempt {n}"), False),
     "a loop that starts an interpreter": lambda n: (Activity({1: 0.0, 100 + n: LOOK_S}), False),
     "an idle runtime": lambda n: (Activity({1: n * LOOK_S * 0.03}), False),
-    "a pool and a log of checks at another port": lambda n: (connected(3, 3, accepting=(9000,)), True),
-    "errors for its check": lambda n: (connected(20 * n, 20 * n, accepting=(80,)), True),
 }
 
 
-def looks(show, count=30):
+POLLS = {
+    "quickly": lambda n: (querying(20 * n, 20 * n), False),
+    "each second": lambda n: (querying(2 * n, 2 * n), False),
+    "with a client for each step": lambda n: (IDLE._replace(closed=frozenset({f"step {n}"})), False),
+}
+QUIET = DataChanges()
+ROWS = DataChanges(rows=True)
+SCHEMA = DataChanges(schema=True, rows=True)
+
+
+def looks(show, busy_ports=None):
     work = Work(0.0)
-    return [work.note(*show(number), [80], number * LOOK_S) for number in range(1, count + 1)]
+    return [work.note(*show(number), number * LOOK_S, busy_ports) for number in range(1, 31)]
+
+
+def verdicts(show, stage, changes=None):
+    """Return what the looks mean once a start has been watched for some time."""
+    return {judge(look, stage, changes) for look in looks(show, changes.busy_ports if changes else None)[10:]}
 
 
 @pytest.mark.parametrize("kind", WORK | LIFE | NOTHING)
 def test_only_work_on_data_counts_as_work(kind) -> None:
-    seen = {(look.works_on_data, look.shows_life) for look in looks((WORK | LIFE | NOTHING)[kind])[3:]}
-    assert seen == {(kind in WORK, kind not in NOTHING)}
+    show = (WORK | LIFE | NOTHING)[kind]
+    assert verdicts(show, Stage.CLOSED) == {Verdict.MIGRATION if kind in WORK else Verdict.NO_WORK}
+    assert {look.is_busy or look.stirs for look in looks(show)[3:]} == {kind not in NOTHING}
 
 
 def test_only_one_and_the_same_statement_grows_old() -> None:
     assert looks(WORK["one long statement"])[-1].statement_s == 29 * LOOK_S
     assert max(look.statement_s for look in looks(WORK["statements of some seconds each"])) == LOOK_S
+
+
+@pytest.mark.parametrize("stage", Stage)
+@pytest.mark.parametrize("kind", ["one long statement", "a progress report every five seconds"])
+def test_a_long_statement_is_a_migration_however_far_a_start_has_come(kind, stage) -> None:
+    assert verdicts(WORK[kind], stage) == {Verdict.MIGRATION}
+
+
+@pytest.mark.parametrize("stage", [Stage.UNREADY, Stage.READY])
+@pytest.mark.parametrize("pace", POLLS)
+def test_the_database_tells_polling_from_a_migration(pace, stage) -> None:
+    assert verdicts(POLLS[pace], stage, QUIET) == {Verdict.NO_WORK}
+    assert verdicts(POLLS[pace], stage, ROWS) == {Verdict.LOOK_ALIKE}
+    assert verdicts(POLLS[pace], stage, SCHEMA) == {Verdict.MIGRATION}
+
+
+@pytest.mark.parametrize("stage", Stage)
+def test_the_changes_of_others_are_not_the_work_of_an_idle_pool(stage) -> None:
+    assert verdicts(lambda n: (querying(3, 3), False), stage, SCHEMA) == {Verdict.NO_WORK}
+
+
+def test_without_the_database_a_ready_worker_needs_a_lively_exchange() -> None:
+    assert verdicts(POLLS["each second"], Stage.CLOSED) == {Verdict.LOOK_ALIKE}
+    assert verdicts(POLLS["each second"], Stage.READY) == {Verdict.NO_WORK}
+    assert verdicts(POLLS["quickly"], Stage.READY) == {Verdict.LOOK_ALIKE}
+    assert verdicts(POLLS["quickly"], Stage.STARTED) == {Verdict.NO_WORK}
+    assert verdicts(POLLS["with a client for each step"], Stage.CLOSED) == {Verdict.NO_WORK}
+
+
+def test_notifications_are_no_statement_if_the_database_runs_none() -> None:
+    assert verdicts(lambda n: (querying(4, 4 + n), False), Stage.READY, QUIET) == {Verdict.NO_WORK}
+
+
+def test_a_statement_that_is_silent_after_a_notice_is_known_by_its_port() -> None:
+    def after_notice(number):
+        return querying(4, 4), False
+
+    assert verdicts(after_notice, Stage.READY, DataChanges(busy_ports=(40_000,))) == {Verdict.MIGRATION}
+    assert verdicts(after_notice, Stage.READY, DataChanges(busy_ports=(40_002,))) == {Verdict.NO_WORK}
+
+
+def test_the_wait_ends_with_the_reports() -> None:
+    assert looks(lambda n: (querying(4, 4 + min(n, 10)), False))[-1].statement_s == 0

@@ -1,0 +1,97 @@
+"""Passes what an application's databases report on to the machines that watch its new containers.
+
+A machine reads only its own placements, and writes only its own states. So a watched run says in its state that it uses
+data, the databases' placements ask for probes meanwhile, and their answers return in the placement of the run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from brain.store import Item
+from fleet.apps.records import APPS, AppRecord
+from fleet.container._database_probe import command_for
+from fleet.records import UNITS, PlaceRecord, StateRecord, key_of, name_in
+from fleet.records.units import DataChanges, Insight
+from fleet.unitfile.spec import UnitSpec
+
+from ...replica.window import scan
+from .view import View
+
+
+def concerned_by(view: View, unit: str, state: Item | None) -> list[str]:
+    """Return the units whose placements may have to change with the new state of a unit."""
+    uses_data = state is not None and b'"uses_data"' in state.value
+    spec = view.specs.get(unit) if uses_data or _has_insight(view, unit) else None
+    if spec is None or not spec.application:
+        return []
+    members = _members(view, spec)
+    if command_for(spec):
+        return [unit, *(other.name.full for other in members if _has_insight(view, other.name.full))]
+    return [unit, *(other.name.full for other in members if command_for(other))]
+
+
+def insight_for(view: View, unit: str, machine: str) -> Insight | None:
+    """Return the value for a unit's placement on a machine."""
+    spec = view.specs.get(unit)
+    if spec is None or not spec.application or spec.is_global:
+        return None
+    if command_for(spec):
+        states = ((other, state) for other in _members(view, spec) for state in view.states(other.name.full).values())
+        return Insight(is_probed=True) if any(_needs_insight(view, *pair) for pair in states) else None
+    state = view.states(unit).get(machine)
+    if state is None or not _needs_insight(view, spec, state):
+        return None
+    return Insight(is_new=_is_new(view, spec, state), changes=_changes(view, spec))
+
+
+def _needs_insight(view: View, spec: UnitSpec, state: StateRecord) -> bool:
+    """Return whether a run is watched closely. A ready one that has merely been moved or restarted is not."""
+    is_wanted = state.run_id == view.units[spec.name.full].run_id and not spec.is_global
+    return state.uses_data and is_wanted and (state.is_unproven or _is_new(view, spec, state))
+
+
+def _is_new(view: View, spec: UnitSpec, state: StateRecord) -> bool:
+    """Return whether the newest release has started a run. A worker may begin to use its data after that is live."""
+    unit = spec.name.full
+    stored = (view.places.get((machine, unit)) for machine in view.placed.get(unit, ()))
+    places = (PlaceRecord.load(item.value) for item in stored if item is not None)
+    if any(place.insight is not None and place.insight.is_new and place.run_id == state.run_id for place in places):
+        return True
+    item = view.kept(APPS, spec.application)
+    if item is None or view.timers_of[unit] > 0:
+        return False
+    record = AppRecord.load(item.value)
+    release = record.releases[-1]
+    name = spec.name.template or unit
+    if record.deployment is not None:
+        return name in record.deployment.progress and not release.failure
+    return name in release.changes and not release.failure and state.since <= release.ended
+
+
+def _changes(view: View, spec: UnitSpec) -> DataChanges | None:
+    """Combine the reports of an application's databases. None means that none can be asked, or has answered yet."""
+    states = (state for other in _members(view, spec) for state in view.states(other.name.full).values())
+    reports = [state.data_changes for state in states if state.data_changes is not None]
+    if not reports:
+        return None
+    return DataChanges(
+        schema=any(report.schema for report in reports),
+        rows=any(report.rows for report in reports),
+        busy_ports=tuple(sorted({port for report in reports for port in report.busy_ports})),
+    )
+
+
+def _has_insight(view: View, unit: str) -> bool:
+    if unit in view.globals:
+        return False
+    stored = (view.places.get((machine, unit)) for machine in view.placed.get(unit, ()))
+    return any(item is None or b'"insight":' in item.value for item in stored)  # The index lags until the next pass.
+
+
+def _members(view: View, spec: UnitSpec) -> Iterator[UnitSpec]:
+    """Yield the units of the application that a unit belongs to."""
+    for key in scan(view.items(UNITS), key_of(UNITS, f"{spec.application}-")):
+        other = view.specs.get(name_in(UNITS, key))
+        if other is not None and other.application == spec.application:
+            yield other

@@ -1,0 +1,132 @@
+"""Asks PostgreSQL, MariaDB and MySQL whether their schema or their rows are changing. Pure.
+
+A script runs the database's own client in its container, with the credentials in that container's variables, so no
+password leaves it. The queries read only catalogs and counters, and give up instead of waiting for a lock. Each line of
+their output has a name and a value.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from ..records.units import DataChanges
+from ..unitfile.spec import UnitSpec
+from ..volumes import databases
+
+#: The seconds between two probes of a database.
+PROBE_S = 2.0
+#: The most clients whose running statements are reported.
+_BUSY_MAX = 16
+#: Rows keep changing if two of so many probes have found a change. One may be a heartbeat.
+_PROBES_KEPT = 5
+
+#: Prints the first of some variables that is set, or the file that its ``_FILE`` twin names.
+_SETTING = """
+setting() {
+    for name; do
+        eval "value=\\${$name:-} file=\\${${name}_FILE:-}"
+        if [ -n "$value" ]; then printf %s "$value"; return; fi
+        if [ -n "$file" ]; then cat "$file"; return; fi
+    done
+}
+"""
+#: Catalogs and counters do not show an open transaction, so its locks and its last statement stand for its changes.
+#: Of a server with many databases, the eight newest are asked.
+_POSTGRES = """
+user=$(setting POSTGRES_USER POSTGRESQL_USERNAME)
+export PGUSER="${user:-postgres}" PGPASSWORD="$(setting POSTGRES_PASSWORD POSTGRESQL_PASSWORD)"
+export PGOPTIONS='-c lock_timeout=100 -c statement_timeout=2000' PGCONNECT_TIMEOUT=2 PGAPPNAME=argosy
+ask() { PGDATABASE=$1 psql -XAtqw -F ' ' -c "$2" </dev/null; }
+server=$(ask postgres "
+    with clients as (select * from pg_stat_activity where backend_type = 'client backend'),
+    writers as (select * from clients where backend_xid is not null and xact_start < now() - interval '5 s')
+    select 'schema', count(*)::text from pg_database
+    union all select 'schema.open', count(*)::text from pg_locks join writers using (pid)
+        where mode = 'AccessExclusiveLock' and granted
+    union all select 'rows.open', coalesce(max(query_start)::text, '') from writers
+    union all select 'busy', client_port::text from clients
+        where state = 'active' and query_start < now() - interval '2 s'
+    union all (select 'database', datname::text from pg_database
+        where datallowconn and not datistemplate order by oid desc limit 8)") || exit
+printf '%s\\n' "$server"
+printf '%s\\n' "$server" | sed -n 's/^database //p' | while IFS= read -r name; do
+    ask "$name" "
+        with own as (select oid, relname from pg_class where oid >= 16384 and relpersistence <> 't'),
+        here as (select oid from pg_database where datname = current_database())
+        select 'schema.' || oid, concat(
+            (select sum(hashtext(concat(relname, attname, atttypid, atttypmod, attnotnull)))
+                from own left join pg_attribute on attrelid = own.oid), '/',
+            (select count(*) from own join pg_constraint on conrelid = own.oid)) from here
+        union all select 'rows.' || oid, concat((select sum(pg_stat_get_tuples_inserted(own.oid)
+            + pg_stat_get_tuples_updated(own.oid) + pg_stat_get_tuples_deleted(own.oid)) from own)) from here" || exit
+done
+"""
+#: MySQL's handlers also count the rows of its internal tables, and newer versions of MariaDB lack InnoDB's counters.
+_MYSQL = """
+client=$(command -v mariadb || command -v mysql) || exit
+user=root
+MYSQL_PWD=$(setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)
+other=$(setting MARIADB_USER MYSQL_USER)
+if [ -z "$MYSQL_PWD" ] && [ -n "$other" ]; then user=$other MYSQL_PWD=$(setting MARIADB_PASSWORD MYSQL_PASSWORD); fi
+export MYSQL_PWD
+"$client" --user="$user" --connect-timeout=2 --batch --skip-column-names --execute="
+    set lock_wait_timeout = 0 /*M! , max_statement_time = 2 */ /*!50708 , max_execution_time = 2000 */;
+    select 'schema', sum(crc32(concat_ws(' ', table_schema, table_name, column_name, column_type, column_key)))
+        from information_schema.columns
+        where table_schema not in ('information_schema', 'mysql', 'performance_schema', 'sys');
+    select 'busy', substring_index(host, ':', -1) from information_schema.processlist
+        where command in ('Query', 'Execute') and time >= 2 and id <> connection_id();
+    show global status where variable_name regexp
+        if(version() like '%MariaDB%', '^Handler_(write|update|delete)$', '^Innodb_rows_(inserted|updated|deleted)$')"
+"""
+_SCRIPTS = (
+    (re.compile(r"postg(res|is)|pgvector|timescale"), _POSTGRES),
+    (re.compile(r"mysql|mariadb|percona"), _MYSQL),
+)
+
+
+class Marks(NamedTuple):
+    """What one probe has found. The values mean nothing, except that they change with the schema and the rows."""
+
+    schema: Mapping[str, str]
+    rows: Mapping[str, str]
+    #: The ports of the clients whose statements have been running for some time. It is 0 for a Unix socket.
+    busy_ports: tuple[int, ...] = ()
+
+
+def command_for(spec: UnitSpec) -> list[str]:
+    """Return the command that probes a unit's database, or nothing if the unit is none that can be asked."""
+    paths = databases.written(spec) if spec.application and spec.type != "oneshot" else {}
+    if not paths or spec.container is None:
+        return []
+    names = " ".join((spec.container.image, *paths))
+    return next((["sh", "-c", _SETTING + script] for pattern, script in _SCRIPTS if pattern.search(names)), [])
+
+
+def read_marks(output: str) -> Marks | None:
+    """Parse the output of a probe, and return None if it has no answer. The client's warnings are skipped."""
+    lines = [(words[0], " ".join(words[1:])) for line in output.splitlines() if (words := line.split())]
+    schema = {name: value for name, value in lines if name.startswith("schema")}
+    rows = {name: value for name, value in lines if name.startswith(("rows", "Handler_", "Innodb_rows_"))}
+    busy = {int(value) if re.fullmatch(r"[0-9]{1,5}", value) else 0 for name, value in lines if name == "busy"}
+    return Marks(schema, rows, tuple(sorted(busy)[:_BUSY_MAX])) if schema else None
+
+
+class History:
+    """Compares each probe of a database with the previous one."""
+
+    def __init__(self) -> None:
+        self._marks: Marks | None = None
+        self._row_changes: deque[bool] = deque(maxlen=_PROBES_KEPT)
+        self._schema_changes: deque[bool] = deque(maxlen=2)  # A change must be reported for a whole look at a start.
+
+    def note(self, marks: Marks) -> DataChanges:
+        """Take the result of a probe, and return what is changing."""
+        before = self._marks or marks
+        self._marks = marks
+        self._schema_changes.append(marks.schema != before.schema)
+        self._row_changes.append(marks.rows != before.rows)
+        return DataChanges(any(self._schema_changes), sum(self._row_changes) > 1, marks.busy_ports)
