@@ -15,10 +15,11 @@ from .programs import BOOT_S, WEB, WORKER, Program
 from .projects import DEADLINE_S, Afterwards, Holder, Migrator, Order, Project, Worker, under_compose
 from .trial import Trial, open_trial
 
-#: The seconds in which a program that exits at each start is restarted five times, and then stopped.
-_FIVE_RESTARTS_S = 6 * BOOT_S + 20.0
+#: The seconds between the first restarts of a program on average, and those of one that has been exiting for a while.
+_FIRST_PAUSES_S = 1.0
+_LONGEST_PAUSE_S = 10.0
 #: The seconds that Argosy may take to notice that a time has passed, and to stop a container.
-_REACTION_S = 15.0
+_REACTION_S = 10.0
 #: The last pages, all of which a site that serves has answered.
 _PAGES = 5
 
@@ -121,7 +122,7 @@ class Judge:
             migrated_at = self._trial.world.now if self._programs.database.migrator else began
         deadlines = 3 if project.order is Order.START_FIRST else 1
         if project.afterwards is Afterwards.EXITS:
-            due = max(began, migrated_at) + _FIVE_RESTARTS_S
+            due = max(began, migrated_at) + self._exits_s(migrated_at)
         elif project.migrator is Migrator.WEB:
             due = max(began + deadlines * deadline_s, migrated_at + deadline_s)
         else:
@@ -129,6 +130,12 @@ class Judge:
         if project.worker is Worker.BUSY and (workers := self._starts(WORKER, NEW)):
             due = max(due, workers[0].began + 3 * deadline_s)  # Its jobs look like a migration that updates rows.
         return due
+
+    def _exits_s(self, since: float) -> float:
+        """Return the seconds until the second exit if visitors wait for it, and otherwise until the fifth restart."""
+        is_awaited = self._project.order is Order.STOP_FIRST and self._project.holder is not Holder.REPLICA
+        has_exited_before = self._starts(WEB, NEW)[0].ended < since
+        return (2 if is_awaited else 6) * (BOOT_S + (_LONGEST_PAUSE_S if has_exited_before else _FIRST_PAUSES_S))
 
     def _needless_stops(self) -> Iterator[str]:
         """The database keeps running. So does an old ``web`` that may, unless a lock keeps its pages waiting."""

@@ -9,11 +9,12 @@ Nothing here knows Argosy's rules or the simulator, so the same projects can run
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, fields
 from enum import Enum
-from functools import cache
+from functools import cache, reduce
 from itertools import combinations, product
+from operator import and_
 from typing import NamedTuple
 
 
@@ -252,19 +253,31 @@ def sample(seed: int, count: int) -> list[Project]:
     return chosen
 
 
-def covering(size: int) -> Iterator[Project]:
-    """Yield projects among which every possible combination of ``size`` values occurs."""
-    projects = list(all_projects())
-    random.Random(0).shuffle(projects)
-    covered: set[tuple[str, ...]] = set()
-    # Each round is content with fewer new combinations than the one before, and the last one looks at all projects.
-    most = len(_tuples(projects[0], size))
-    for divisor in (2, 3, 4, 6, 8, 12, 20, 40, most):
-        least = max(1, most // divisor)
-        for project in projects if divisor == most else projects[divisor::41]:
-            if len(new := _tuples(project, size) - covered) >= least:
-                covered |= new
-                yield project
+@cache
+def covering(size: int) -> tuple[Project, ...]:
+    """Return few projects among which every possible combination of ``size`` values occurs."""
+    chance = random.Random(0)
+    projects = all_projects()
+    # A set of projects is a number with one bit for each, which makes this take seconds instead of minutes.
+    having = {
+        choice: int("".join("01"[getattr(project, field.name) is choice] for project in reversed(projects)), 2)
+        for field, kind in zip(fields(Project), CHOICES, strict=True)
+        for choice in kind
+    }
+    wanted = [values for kinds in combinations(CHOICES, size) for values in product(*kinds)]
+    wanted = [values for values in wanted if reduce(and_, map(having.get, values))]
+    chosen = []
+    while wanted:
+        chance.shuffle(wanted)
+        fitting = -1
+        for values in wanted:
+            fitting = reduce(and_, map(having.get, values), fitting) or fitting
+            if fitting.bit_count() == 1:
+                break
+        chosen.append(projects[fitting.bit_length() - 1])
+        choices = set(chosen[-1].choices)
+        wanted = [values for values in wanted if not choices.issuperset(values)]
+    return tuple(chosen)
 
 
 #: Releases that have ended worse than under Compose, and then their harmless twins.
@@ -300,7 +313,7 @@ CASES: dict[str, Project] = {
         "web-statement-short-closed-unlocked-exit-polls-works-refuses-stopfirst-pages"
     ),
     "worker-fails-check-during-migration": Project.parse(
-        "web-statement-short-closed-unlocked-failcheck-polls-works-refuses-stopfirst-pages"
+        "web-statement-long-closed-unlocked-failcheck-polls-works-refuses-stopfirst-pages"
     ),
     "broken-beside-polling-worker": Project.parse(
         "nobody-none-none-portless-unlocked-carryon-polls-hangs-tolerant-stopfirst-pages"
