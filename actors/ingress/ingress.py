@@ -16,7 +16,7 @@ from functools import partial
 from fleet.cluster.leases import FleetSize
 from fleet.figures._requests import RequestMeter
 from fleet.figures.series import Row
-from fleet.ingress._hangs import Load, loads_of
+from fleet.ingress._hangs import Load, site_loads
 from fleet.ingress._holds import finish_of, options_of
 from fleet.ingress._interruptions import Interruption
 from fleet.ingress._overruns import Awaited, Overruns
@@ -346,7 +346,7 @@ class Ingress(StoreClient):
         routes = tuple(route for route in known if self._application_of(route) == message.app)
         traffic: dict[tuple[str, str], Traffic] = await self.outcome(partial(self._proxy.traffic, routes))
         statistics: Statistics = await self.outcome(partial(self._proxy.statistics, routes))
-        return loads_of(traffic, statistics)
+        return site_loads(traffic, statistics, self._history.failing(self.now()))
 
     @handles(FindRequests)
     async def _on_find_requests(self, message: FindRequests) -> list[Request]:

@@ -87,11 +87,10 @@ class Followed(NamedTuple):
                 f"warning: {service} was stopped while it was still starting. If it migrates at its start, the data "
                 "may be half changed; to allow more time, give it a healthcheck with a longer start_period"
             )
-        for service in release.hung:
+        if release.hung:
             warn(
-                f"warning: the old version of {service} answered nothing, or only errors, while the new one waited for "
-                "its database, so it was stopped. If a migration needs a lock that the old version holds, set "
-                "deploy.update_config.order: stop-first"
+                f"warning: release {number} has stopped the old version of {', '.join(release.hung)} early, as Compose "
+                "does, because a new container kept waiting for its database. The old version may have held a lock"
             )
         if release.due_jobs:
             warn(
@@ -221,6 +220,9 @@ class _ReleaseFollower(_StatusFollower):
             _show_log(self.session, self.name)
         if release.retried and before is not None and not before.retried and not self._is_quiet:
             warn(f"the old version does not come back, so release {self._number} is put back")
+        if before is not None and release.hung != before.hung and not self._is_quiet:
+            stopped = ", ".join(name for name in release.hung if name not in before.hung)
+            warn(f"a new container keeps waiting for its database, so the old version of {stopped} stops now")
         self._warn_of_kills(status)
         self._display([row for row in status.services if row.unit in release.changes])
         if not self._is_quiet:

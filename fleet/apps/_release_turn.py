@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 
 from msgspec.structs import replace
 
 from ..causes import Cause
 from ..deploy.health import Run
+from ..ingress._hangs import Visits
 from ..records import Desired, VolumeOperation
 from ..scheduling.start_order import Instance
 from . import _predecessors, handover, readiness
@@ -78,8 +79,8 @@ class Facts:
     awaited: Callable[[str], Instance | None] = lambda service: None
     #: The units for which visitors wait.
     held: Collection[str] = ()
-    #: The units whose previous runs have stopped answering.
-    hanging: Collection[str] = ()
+    #: How the application's visitors are faring.
+    visits: Visits = field(default_factory=Visits)
     #: Whether the application has a service that backs it up.
     has_repository: bool = False
     #: The state of the service that backs it up before this release, once that is stored.

@@ -209,7 +209,7 @@ class Release(Record, frozen=True, omit_defaults=True):
     log_span: LogSpan | None = None
     #: The parts whose new versions it has stopped while they were still starting.
     cut_starts: tuple[str, ...] = ()
-    #: The parts whose old runs it has stopped early, because they had stopped answering.  Those hosts drop them, too.
+    #: The parts whose old runs it has stopped early, because it was blocked.  Those hosts drop them, too.
     hung: tuple[str, ...] = ()
     #: It has gone forward, because the old version of this part did not come back; see ``_way_forward.py``.
     retried: str = ""

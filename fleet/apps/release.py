@@ -52,12 +52,13 @@ from . import (
     replicas,
     wording,
 )
+from ._blockage import Blockage
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
 from .data_jobs import release_backup_unit
 from .parts import Seen, dependents_first
 from .records import AppRecord, Change, MaintenancePlan, Moment, Part, PendingBackup, Phase, Progress, Stage
-from .release_edits import Delete, Edit, Halt, Put, Roll, Unblock, needs_rollout, start_edits, unjudged_edits
+from .release_edits import Delete, Edit, Halt, Put, Roll, early_stop, needs_rollout, start_edits, unjudged_edits
 from .release_history import fail, finish, with_snapshots
 
 __all__ = ["Facts", "Step", "is_at_work", "step"]
@@ -104,6 +105,8 @@ class _Turn(RollbackTurn):
     def take(self) -> Step:
         """Decide the step, according to the phase of the deployment."""
         self._note_overdue_starts()
+        if self._unblock():
+            return self._step()
         match self._deployment.phase:
             case Phase.FETCHING | Phase.ROLLING if self._release.relapse:
                 return self._start_the_rest()
@@ -131,6 +134,26 @@ class _Turn(RollbackTurn):
         )
         overdue = tuple(sorted(name for name in late if _is_awaited(parts[name], self._facts.seen[name])))
         self._deployment = replace(self._deployment, overdue=overdue)
+
+    def _unblock(self) -> bool:
+        """Stop the old runs that may be in the way of a migration, and return whether there are any.
+
+        Their parts come back in their turn, or in a rollback. An automatic one also waits for the migration.
+        """
+        facts = self._facts
+        if self._deployment.phase not in (Phase.ROLLING, Phase.RETURNING) or self._deployment.is_canceled:
+            return False
+        blockage = Blockage(self._record, facts.new, facts.old, facts.seen, self._now)
+        for name, units in blockage.in_the_way(facts.visits).items():
+            if self._is_full():
+                break
+            part = self._goal_contents.parts.get(name) or facts.old.parts.get(name) or facts.new.parts.get(name)
+            self._add_edits([early_stop(unit, facts.seen[name].runs[unit], part) for unit in units])
+            if part is not None and self._stage(name) in (None, Stage.RETURNED):
+                self._progress[name] = Progress(Stage.PLACED, self._now)
+            if name not in self._release.hung:
+                self._amend_release(replace(self._release, hung=(*self._release.hung, name)))
+        return bool(self._edits)
 
     def _remove(self) -> Step:
         """Destroy each part when those that depend on it have stopped, and finally the record of the application."""
@@ -666,25 +689,12 @@ class _Turn(RollbackTurn):
                     self._edit_part(name, edits, Stage.BEGUN, Stage.DONE)
             if self._deletions(obsolete):
                 return Evidence.STARTING
-        old = Old.HANGS if unit in self._facts.hanging else Old.GONE  # The scheduler stops any other previous run.
-        action, reason = advance(terms, old, run.state, self._now)
+        action, reason = advance(terms, Old.GONE, run.state, self._now)  # The scheduler stops a previous run.
         if action is Action.GO_BACK:
             if not run.state.failed and has_failed_visitors(run.state, terms.calm_since):
                 raise ReleaseFailure(unit, f"{reason}; {_ABOUT_TWO_EXITS}", run.state.cause)
             raise ReleaseFailure(unit, reason, run.state.cause)
-        if action is Action.STOP_OLD:
-            self._end_hang(unit)
         return evidence_of(terms, run.state, self._now)
-
-    def _end_hang(self, unit: str) -> None:
-        """Stop the old run of a unit early, and record that for the command's report."""
-        name = names.parse(unit).template or unit
-        if former := _predecessors.predecessor(name, self._facts.new, self._facts.old):
-            self._stop_predecessor(former)
-        else:
-            self._add_edits([Unblock(unit)])
-        if name not in self._release.hung:
-            self._amend_release(replace(self._release, hung=(*self._release.hung, name)))
 
     def _require_owned(self, name: str) -> Seen:
         """Return the state of a part. Raise :class:`ReleaseFailure` if a unit of another owner has its name."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
+from ..deploy.health import Run
 from ..records import Desired, RolloutPolicy
 from .parts import Seen
 from .records import Part
@@ -64,7 +65,7 @@ class Supersede:
 
 @dataclass(frozen=True, slots=True)
 class Unblock:
-    """Stop the previous run of a unit at once, because the new run may be waiting for its lock."""
+    """Stop the previous run of a unit at once, because a new run may be waiting for its lock."""
 
     unit: str
 
@@ -99,6 +100,13 @@ def unjudged_edits(part: Part, seen: Seen, edits: Iterable[Edit]) -> list[Edit]:
         replace(edit, again=True, stops_first=True) if isinstance(edit, Put) and edit.unit in stale else edit
         for edit in edits
     ]
+
+
+def early_stop(unit: str, run: Run, part: Part | None) -> Edit:
+    """The edit that ends the old run of a unit before its turn. What ``app scale`` has added has no part."""
+    if run.has_previous:
+        return Unblock(unit)
+    return Put(unit, part, Desired.LOADED) if part is not None else Delete(unit)
 
 
 def start_edits(

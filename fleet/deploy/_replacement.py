@@ -3,7 +3,8 @@
 Releases, rollouts, restarts and moves keep their own order and records. Each describes a replacement to
 :func:`advance`, and carries out the step that it returns. That keeps five rules:
 
-1. The old run stops only if the new one works, if it could start again, or if a person has forced that.
+1. The old run stops only if the new one works, if it could start again, or if a person has forced that. A
+   blocked release is the exception; see ``fleet/apps/_blockage.py``.
 2. Time alone never makes a run ready.
 3. Every replacement ends, or says what it waits for.
 4. After a failure, the old run is wanted again.
@@ -58,8 +59,6 @@ class Old(Enum):
 
     #: It is healthy, or gets requests although it is not.
     SERVES = auto()
-    #: It has stopped answering while the new run is starting, which may be waiting for its lock.
-    HANGS = auto()
     #: It has stopped, or is of use to nobody.
     GONE = auto()
 
@@ -119,13 +118,11 @@ def advance(replacement: Replacement, old: Old, new: Target | None, now: float) 
     if evidence is Evidence.WORKS:
         return Step(Action.FINISH if old is Old.GONE else Action.STOP_OLD)
     if evidence is Evidence.AT_WORK and replacement.awaits_work:
-        if old is Old.HANGS and new.awaits_statement:
-            return Step(Action.STOP_OLD)
         return Step(Action.WAIT, new.reason if is_late else "")
     if evidence is Evidence.READY or not is_late:
         return Step(Action.WAIT)
     deadline = replacement.deadline
-    if replacement.awaits_work and new.shows_life and new.is_covered and old is not Old.HANGS:
+    if replacement.awaits_work and new.shows_life and new.is_covered:
         deadline *= SERVED_DEADLINES
     if now - replacement.since <= deadline:
         return Step(Action.WAIT, new.reason)

@@ -1,24 +1,31 @@
-"""Tells from the figures of the ingresses whether a site has stopped answering.  Pure."""
+"""Tells from the figures of the ingresses whether a release keeps a site's visitors waiting.  Pure.
+
+The ingresses have only counters, so no single request is followed. A request that succeeds never outweighs those that
+do not, because a static file needs no database.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from .response_times import BOUNDS_MS, ResponseTimes
 
 if TYPE_CHECKING:  # The command line loads this module.
     from .proxy import Statistics, Traffic
 
-#: The seconds without a successful response, and the least requests in that time, after which a site hangs.
+#: A site hangs once this many requests have waited or failed for this many seconds.
 HANG_S = 15.0
 REQUESTS_MIN = 3
 #: A route has long polls if this share of its responses has been slow. It then gets this multiple of the seconds.
 _SLOW_SHARE = 0.05
 LONG_POLL_FACTOR = 5
+#: The requests that a working route has open at a time may grow to this multiple of those before the release.
+_USUAL_FACTOR = 2
 
 
 class Load(Struct, frozen=True):
@@ -33,6 +40,13 @@ class Load(Struct, frozen=True):
     errors: int = 0
     #: The requests that are waiting for their responses to begin.
     waiting: int = 0
+    #: The requests that the ingress is holding, and those that it has answered itself with a status of 5xx.
+    held: int = 0
+    refused: int = 0
+    #: The responses with a status of 4xx.
+    client_errors: int = 0
+    #: Some request has got a status of 5xx a short while ago.
+    has_failed: bool = False
 
     @property
     def successes(self) -> int:
@@ -57,6 +71,25 @@ def loads_of(traffic: Mapping[tuple[str, str], Traffic], statistics: Statistics)
     }
 
 
+def site_loads(
+    traffic: Mapping[tuple[str, str], Traffic], statistics: Statistics, failing: Collection[str]
+) -> dict[str, Load]:
+    """Add the requests that reach no instance. ``failing`` has the routes that have failed a short while ago."""
+    forwarded = loads_of(traffic, statistics)
+    loads = {}
+    for route, counts in statistics.routes.items():
+        load = forwarded.get(route, Load(0, 0))
+        *_, client_errors, server_errors = counts.responses
+        loads[route] = replace(
+            load,
+            held=statistics.held_requests.get(route, 0),
+            refused=max(0, server_errors - load.errors),
+            client_errors=client_errors,
+            has_failed=route in failing,
+        )
+    return loads
+
+
 def _is_slow(times: ResponseTimes) -> bool:
     """A request that the ingress has held says nothing about the application."""
     direct = times.counts - times.held
@@ -65,68 +98,111 @@ def _is_slow(times: ResponseTimes) -> bool:
 
 class _Reading(NamedTuple):
     at: float
-    #: The requests that have arrived since the previous reading, and all that are waiting.
-    arrived: int
-    waiting: int
+    load: Load
 
 
-class _Backlog:
-    """The requests of one route on one ingress that have waited or failed within the last ``seconds``."""
+class _Streak:
+    """Counts requests that end badly. A short burst does not count."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
-        self._readings: deque[_Reading] = deque()
+        self._counts: deque[tuple[float, int]] = deque()
         self._since = 0.0
 
-    def clear(self) -> None:
-        self._readings.clear()
+    def add(self, count: int, now: float) -> None:
+        while self._counts and self._counts[0][0] < now - self._seconds:
+            self._counts.popleft()
+        if not self._counts:
+            self._since = now
+        if count > 0:
+            self._counts.append((now, count))
 
-    def add(self, reading: _Reading) -> None:
-        while self._readings and self._readings[0].at < reading.at - self._seconds:
-            self._readings.popleft()
-        if not self._readings:
-            self._since = reading.at
-        if reading.arrived or reading.waiting:
-            self._readings.append(reading)
-
-    def overdue(self, now: float) -> int:
-        """Return their number, once that time has passed since the first one."""
-        count = 0
-        for reading in self._readings:
-            count = max(count + reading.arrived, reading.waiting)
-        return count if now - self._since >= self._seconds else 0
+    def lasting(self) -> int:
+        """Return those of the last ``seconds``, if they have gone on for that long."""
+        has_lasted = bool(self._counts) and self._counts[-1][0] - self._since >= self._seconds
+        return sum(count for _, count in self._counts) if has_lasted else 0
 
 
-class Silence:
-    """Follows the routes of one service from before its new run starts. Loads are given by ingress and route.
+class _Route:
+    """Follows one route on one ingress. Its first load shows what was usual before the release."""
 
-    While nothing succeeds, each request that arrives is waiting, has failed, or has been given up by its visitor.
-    """
+    def __init__(self, usual: Load) -> None:
+        self._usual = usual
+        self._seconds = HANG_S * LONG_POLL_FACTOR if usual.is_slow else HANG_S
+        self._begin(usual)
 
-    def __init__(self) -> None:
-        self._loads: Mapping[tuple[str, str], Load] = {}
-        self._backlogs: dict[tuple[str, str], _Backlog] = {}
+    def _begin(self, load: Load) -> None:
+        self._last = load
+        self._readings: deque[_Reading] = deque()
+        self._failed = _Streak(self._seconds)
+        self._lost = _Streak(self._seconds)  # These have failed, or their visitors have left.
+
+    def note(self, load: Load, now: float) -> bool:
+        """Take the next load, and return whether a visitor has been served since the previous one."""
+        if load.requests < self._last.requests:  # A reload, or the end of an instance, has reset the counters.
+            self._begin(load)
+            return False
+        before = self._last
+        self._last = load
+        readings = self._readings
+        readings.append(_Reading(now, load))
+        while len(readings) > 1 and readings[1].at <= now - self._seconds:
+            readings.popleft()
+        failed = 0 if self._usual.has_failed else max(0, load.errors + load.refused - before.errors - before.refused)
+        self._failed.add(failed, now)
+        self._lost.add(failed + _given_up(load) - _given_up(before), now)
+        return load.successes - load.client_errors > before.successes - before.client_errors
+
+    def suffering(self) -> int:
+        """Return the number of requests that have waited or failed for some seconds."""
+        readings = self._readings
+        if not readings or readings[-1].at - readings[0].at < self._seconds:
+            return 0
+        held = min(load.held for _, load in readings)
+        waiting = min(load.waiting for _, load in readings)
+        failed = self._failed.lasting()
+        lost = max(failed, self._lost.lasting())
+        successes = self._last.successes - readings[0].load.successes
+        if not successes:  # No request that was waiting then has been answered, so later ones queue behind it.
+            return held + lost + (self._last.waiting if waiting else 0)
+        if self._usual.is_slow:  # Long polls wait, and are given up, on a site that works.
+            return held + failed
+        # A busy site always has some requests open, and some visitors who leave early.
+        unusual = max(0, waiting - _USUAL_FACTOR * self._usual.waiting)
+        return held + unusual + (lost if lost > successes else failed)
+
+
+def _given_up(load: Load) -> int:
+    """Return the requests whose visitors have left without a response."""
+    return load.requests - load.responses - load.waiting
+
+
+class Visits(NamedTuple):
+    """How the visitors of an application are faring."""
+
+    #: Several requests have waited or failed for some seconds.
+    is_hanging: bool = False
+    #: The seconds for which nobody has been seen to be served.
+    unserved_s: float = 0.0
+
+
+class Site:
+    """Follows the routes of an application from before its release starts anything."""
+
+    def __init__(self, now: float) -> None:
+        self._routes: dict[tuple[str, str], _Route] = {}
+        self._suffering = 0
+        self._served_at = now
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
-        """Take the loads. One that is missing or has been reset may hide an answer, so the count begins anew."""
-        before = self._loads
-        self._loads = loads
-        for key in loads.keys() - self._backlogs.keys():  # A hang itself makes a route slow, so the first load counts.
-            self._backlogs[key] = _Backlog(HANG_S * LONG_POLL_FACTOR if loads[key].is_slow else HANG_S)
-        if loads.keys() != before.keys() or any(load.requests < before[key].requests for key, load in loads.items()):
-            self._clear()
-            return
-        has_succeeded = any(load.successes != before[key].successes for key, load in loads.items())
-        if has_succeeded:
-            self._clear()
+        """Take the loads, by ingress and route. An ingress that has not answered is no evidence."""
         for key, load in loads.items():
-            arrived = 0 if has_succeeded else load.requests - before[key].requests
-            self._backlogs[key].add(_Reading(now, arrived, load.waiting))
+            if key not in self._routes:
+                self._routes[key] = _Route(load)
+            elif self._routes[key].note(load, now):
+                self._served_at = now
+        self._suffering = sum(self._routes[key].suffering() for key in loads)
 
-    def _clear(self) -> None:
-        for backlog in self._backlogs.values():
-            backlog.clear()
-
-    def is_hanging(self, now: float) -> bool:
-        """Return whether several requests have waited or failed for some seconds, and none has succeeded."""
-        return sum(backlog.overdue(now) for backlog in self._backlogs.values()) >= REQUESTS_MIN
+    def visits(self, now: float) -> Visits:
+        """Return the verdict on the loads so far."""
+        return Visits(self._suffering >= REQUESTS_MIN, now - self._served_at)

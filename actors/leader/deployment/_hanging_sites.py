@@ -1,14 +1,13 @@
-"""Asks the ingresses whether the old run of a service still answers, while its new run is starting."""
+"""Asks the ingresses how the visitors of an application are faring, while its release has old runs to replace."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection
 from contextlib import suppress
 
 import msgspec
 
-from fleet.ingress._hangs import Load, Silence
-from fleet.unitfile.spec import UnitSpec
+from fleet.ingress._hangs import Load, Site, Visits
 from transport.router import Router
 
 from ...operator.verbs import _interruptions as verbs
@@ -20,28 +19,25 @@ _POLL_S = 1.0
 
 
 class HangingSites:
-    """Follows the overlaps of all releases during one term."""
+    """Follows the sites of all releases during one term."""
 
     def __init__(self, actor: StoreClient, router: Router, here: str) -> None:
         self._actor = actor
         self._router = router
         self._here = here
-        self._silences: dict[str, Silence] = {}  # by unit
+        self._sites: dict[tuple[str, float], Site] = {}
         self._due_at = 0.0
 
-    async def poll(self, suspects: Mapping[str, UnitSpec]) -> None:
-        """Follow these units from now on. One without a route of its own is judged by all routes of its application."""
-        self._silences = {unit: self._silences.get(unit) or Silence() for unit in suspects}
-        if not suspects or self._actor.now() < self._due_at:
+    async def poll(self, releases: Collection[tuple[str, float]]) -> None:
+        """Follow these releases from now on. Each is given by its application and the time at which it began."""
+        self._sites = {release: self._sites.get(release) or Site(self._actor.now()) for release in sorted(releases)}
+        if not releases or self._actor.now() < self._due_at:
             return
         self._due_at = self._actor.now() + _POLL_S
         machines = (await serving_machines(self._actor))[:BATCH_MAX]
-        applications = sorted({spec.application for spec in suspects.values()})
-        loads = {application: await self._ask(machines, application) for application in applications}
-        for unit, spec in suspects.items():
-            own = {route.name for route in spec.routes}
-            found = {key: load for key, load in loads[spec.application].items() if key[1] in own or not own}
-            self._silences[unit].note(found, self._actor.now())
+        for (application, _), site in self._sites.items():
+            loads = await self._ask(machines, application)
+            site.note(loads, self._actor.now())
 
     async def _ask(self, machines: list[str], application: str) -> dict[tuple[str, str], Load]:
         """Return the counters of an application, by machine and route."""
@@ -52,6 +48,7 @@ class HangingSites:
                 loads |= {(machine, route): load for route, load in msgspec.convert(answer, verbs.Loads).routes.items()}
         return loads
 
-    def hanging(self) -> set[str]:
-        """Return the units whose old runs have stopped answering."""
-        return {unit for unit, silence in self._silences.items() if silence.is_hanging(self._actor.now())}
+    def visits(self, application: str, began: float) -> Visits:
+        """Return how the visitors of a release's application are faring."""
+        site = self._sites.get((application, began))
+        return site.visits(self._actor.now()) if site is not None else Visits()

@@ -18,8 +18,8 @@ from typing import Any, ClassVar
 from brain import commands
 from brain.store import Item
 from fleet.apps import one_off, readiness, relapses, release, replicas
+from fleet.apps._blockage import old_runs
 from fleet.apps._release_states import broken_by
-from fleet.apps.differences import other_form
 from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.apps.parts import Seen, migrations_in
 from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, PathConversion, Phase, release_key
@@ -45,7 +45,6 @@ from fleet.records import (
     name_in,
 )
 from fleet.unitfile import names, parser
-from fleet.unitfile.spec import UnitSpec
 from fleet.volumes import operations
 from kernel._defects import report_if_defect, suppress_and_report
 from transport.router import Router
@@ -155,8 +154,8 @@ class Releases(IndexedActor):
         self._confirmations: dict[tuple[str, float, bool], set[str]] = {}
         # The routed ports of the releases that wait for nothing else, by application and the release's start time.
         self._open_ports: dict[tuple[str, float], OpenPorts] = {}
-        # The units whose new runs are starting beside their previous ones, by application, and what the ingresses say.
-        self._overlaps: dict[str, dict[str, UnitSpec]] = {}
+        # The releases that have old runs left to replace, by application and start time, and what the ingresses say.
+        self._replacing: set[tuple[str, float]] = set()
         self._hanging_sites = HangingSites(self, self._router, self._machine)
         # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
         self._stranded: set[str] = set()
@@ -251,9 +250,7 @@ class Releases(IndexedActor):
                 await self._observe_window(name, record)
                 await self._observe_ports(name, record)
         with suppress_and_report():
-            await self._hanging_sites.poll(
-                {unit: one for units in self._overlaps.values() for unit, one in units.items()}
-            )
+            await self._hanging_sites.poll(self._replacing)
         self.wake()
 
     async def _observe_ports(self, name: str, record: AppRecord) -> None:
@@ -288,7 +285,7 @@ class Releases(IndexedActor):
         self._page_confirmed = {name: began for name, began in self._page_confirmed.items() if name in self._deploying}
         self._confirmations = {key: ids for key, ids in self._confirmations.items() if key[0] in self._deploying}
         self._open_ports = {key: ports for key, ports in self._open_ports.items() if key[0] in self._deploying}
-        self._overlaps = {name: units for name, units in self._overlaps.items() if name in self._deploying}
+        self._replacing = {key for key in self._replacing if key[0] in self._deploying}
         self._recent_states.follow(self._deploying)
         self._check_stopping()
         if self._unchecked:  # No decision is made until it is known which units are stopping.
@@ -357,7 +354,7 @@ class Releases(IndexedActor):
         may_rename = Change.DESTROY in newest.changes.values()
         stops_units = restore_items or record.deployment.maintenance is not None or may_rename
         busy = self._still_running(seen) if stops_units else []
-        self._overlaps[name] = self._starting_beside_previous(seen)
+        self._note_old_runs(name, record, new, old, seen)
         shows_page = self._page_confirmed.get(name) == newest.began
         ports = self._open_ports.get((name, newest.began))
         closed = ports.closed if ports is not None else lambda units: None
@@ -378,7 +375,7 @@ class Releases(IndexedActor):
             application=name,
             awaited=units.awaited,
             held={name_in(PAUSES, key) for key in self.items(PAUSES)},
-            hanging=self._hanging_sites.hanging().intersection(self._overlaps[name]),
+            visits=self._hanging_sites.visits(name, newest.began),
             has_repository=tasks.backup_unit(name) in units.stored,
             backup=units.backup_before(name, newest.number) if record.deployment.backup is not None else None,
         )
@@ -419,18 +416,12 @@ class Releases(IndexedActor):
             logger.warning("release %d of %s has failed: %s", newest.number, name, updated.releases[-1].failure)
         return [commands.modified_at(app_key, self.items(APPS)[app_key].mod), *guards], writes
 
-    def _starting_beside_previous(self, seen: dict[str, Seen]) -> dict[str, UnitSpec]:
-        """Return the units whose new runs may come to wait for a lock that their previous runs hold."""
-        found = {}
-        runs = ((unit, run) for part in seen.values() for unit, run in part.runs.items())
-        for unit in (unit for unit, run in runs if run.is_launched and not run.state.well):
-            previous = self.stored[unit].record.previous
-            renamed = seen.get(other_form(names.parse(unit).template or unit), Seen()).runs.values()
-            is_overlapping = any(run.is_launched and run.is_superseded for run in renamed)
-            spec = self.stored.spec(unit)
-            if spec is not None and (is_overlapping or (previous is not None and not previous.must_stop)):
-                found[unit] = spec
-        return found
+    def _note_old_runs(self, name: str, record: AppRecord, new: Contents, old: Contents, seen: dict[str, Seen]) -> None:
+        """Have an application's visitors followed for as long as an old run could block its release."""
+        assert record.deployment is not None
+        self._replacing = {key for key in self._replacing if key[0] != name}
+        if record.deployment.phase in (Phase.ROLLING, Phase.RETURNING) and old_runs(record, new, old, seen):
+            self._replacing.add((name, record.releases[-1].began))
 
     def _restore_items(self, operation_ids: tuple[str, ...]) -> dict[bytes, Item]:
         """Return the stored volume operations with these ids, by key, leaving out any that the mirror lacks."""

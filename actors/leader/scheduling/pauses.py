@@ -64,9 +64,15 @@ def begin_in_place(view: View, unit: str, machine: str, before: bytes, after: by
         return []
     old = PlaceRecord.load(before)
     new = PlaceRecord.load(after)
-    if not old.launched or new.releases(old.run_id) or new.previous is not None or not _is_due_back(view, spec):
+    stops_first = old.launched and not new.releases(old.run_id) and new.previous is None
+    ends_overlap = _has_kept_run(old) and new.previous is not None and new.previous.must_stop
+    if not (stops_first or (ends_overlap and not view.is_well(unit))) or not _is_due_back(view, spec):
         return []
     return _before_stop(view, spec, machine, stays=True)
+
+
+def _has_kept_run(place: PlaceRecord) -> bool:
+    return place.previous is not None and not place.previous.must_stop
 
 
 def begin_renamed(view: View, unit: str, machine: str) -> list[Operation]:
@@ -234,7 +240,7 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
     spec = view.specs.get(unit)
     if spec is None:
         return _pass_on(view, key, pause)
-    if view.units[unit].desired is not Desired.LAUNCHED and not _is_due_back(view, spec):
+    if view.units[unit].desired is not Desired.LAUNCHED and (not _is_due_back(view, spec) or _has_stand_in(view, spec)):
         return [commands.delete(key)]
     if _has_handed_over(view, unit):
         return _moved(view, key, pause)

@@ -40,7 +40,6 @@ def events(world):
     yield world._replace(now=world.now + 1)
     if world.old is not Old.GONE:
         yield world._replace(old=Old.GONE)
-        yield world._replace(old=Old.HANGS if world.old is Old.SERVES else Old.SERVES)
     new = world.new
     if new is None or new.failed:
         return
@@ -63,7 +62,7 @@ def check(terms, world, step):
     is_broken = new is not None and not new.well and (new.failed or new.restarts >= RESTARTS_MAX)
     if step.action is Action.STOP_OLD:
         could_return = new is None and (not terms.obstacle or terms.is_forced) and not terms.starts_first
-        assert works or could_return or (is_at_work and world.old is Old.HANGS), "rule 1"
+        assert works or could_return, "rule 1"
     if step.action is Action.FINISH:
         assert works and world.old is Old.GONE, "rule 1"
     if step.action is Action.START_NEW:

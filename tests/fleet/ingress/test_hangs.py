@@ -1,4 +1,4 @@
-"""Only several requests without any answer show that a site hangs."""
+"""Several requests that wait or fail show that a site hangs, whatever becomes of the others."""
 
 from __future__ import annotations
 
@@ -7,30 +7,47 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from fleet.ingress._hangs import HANG_S, Load, Silence, loads_of
-from fleet.ingress.proxy import Statistics, Traffic
+from fleet.ingress._hangs import HANG_S, Load, Site, loads_of, site_loads
+from fleet.ingress.proxy import RouteCounts, Statistics, Traffic
 from fleet.ingress.response_times import BOUNDS_MS, ResponseTimes
 
 SECONDS = range(4 * int(HANG_S))
 #: The counters of each ingress at each second.
 SITES = {
-    "other pages answer": lambda now: {"m1": Load(now, now // 10)},
-    "another ingress gets answers": lambda now: {"m1": Load(now, 0), "m2": Load(now, now)},
+    "a busy site": lambda now: {"m1": Load(100 * now + 8 + now % 5, 100 * now, waiting=8 + now % 5)},
+    "some visitors leave early": lambda now: {"m1": Load(10 * now, 9 * now)},
+    "polls beside pages": lambda now: {"m1": Load(now + 9, now, waiting=9)},
+    "new polls beside pages": lambda now: {"m1": Load(2 * now, now, is_slow=True, waiting=now)},
+    "a burst of errors": lambda now: {"m1": Load(9 * now, 9 * now, errors=5 * (now > 20))},
+    "a page that failed before": lambda now: {"m1": Load(2 * now, 2 * now, errors=now, has_failed=True)},
+    "a site that was refused before": lambda now: {"m1": Load(0, 0, refused=now, has_failed=True)},
     "a quiet site": lambda now: {"m1": Load(min(now, 2), 0)},
     "polls that were open before": lambda now: {"m1": Load(5 + now // 30, now // 30)},
     "polls that are waiting": lambda now: {"m1": Load(5 + now // 30, now // 30, is_slow=True, waiting=5)},
     "a rare error": lambda now: {"m1": Load(now // 10, now // 10, errors=now // 10)},
     "long polls": lambda now: {"m1": Load(now, 0, is_slow=True)},
     "an ingress keeps reloading": lambda now: {"m1": Load(now % 10, 0)},
-    "an ingress keeps falling silent": lambda now: {"m1": Load(now, 0)} | ({"m2": Load(0, 0)} if now % 10 else {}),
+    "an ingress keeps falling silent": lambda now: {"m1": Load(now, now)} if now % 10 else {},
+}
+#: The same for sites that hang, most of which answer a request for a static file every ten seconds.
+HANGING = {
+    "pages wait": lambda now: {"m1": Load(now + now // 10, now // 10, waiting=now)},
+    "pages fail": lambda now: {"m1": Load(now + now // 10, now + now // 10, errors=now)},
+    "pages are given up": lambda now: {"m1": Load(now, now // 10)},
+    "pages wait among many files": lambda now: {"m1": Load(51 * now + 2, 50 * now, waiting=now + 2)},
+    "another ingress gets answers": lambda now: {"m1": Load(now, 0), "m2": Load(now, now)},
+    "another ingress keeps falling silent": lambda now: {"m1": Load(now, 0)} | ({"m2": Load(0, 0)} if now % 10 else {}),
+    "requests are held": lambda now: {"m1": Load(0, 0, held=now)},
+    "requests are refused": lambda now: {"m1": Load(0, 0, refused=now)},
+    "pages that failed before now wait": lambda now: {"m1": Load(now, 0, waiting=now, has_failed=True)},
 }
 
 
 def hangs_at(loads, seconds=SECONDS):
-    silence = Silence()
+    site = Site(0)
     for now in seconds:
-        silence.note({(machine, "shop.test"): load for machine, load in loads(now).items()}, now)
-        if silence.is_hanging(now):
+        site.note({(machine, "shop.test"): load for machine, load in loads(now).items()}, now)
+        if site.visits(now).is_hanging:
             return now
     return None
 
@@ -57,6 +74,25 @@ def test_nothing_else_is_evidence(site) -> None:
     assert hangs_at(SITES[site]) is None
 
 
+@pytest.mark.parametrize("site", HANGING)
+def test_requests_that_wait_or_fail_count_although_others_succeed(site) -> None:
+    assert HANG_S <= hangs_at(HANGING[site]) <= HANG_S + 5
+
+
+@pytest.mark.parametrize(("client_errors", "unserved_s"), [(0, 0), (1, 50)])
+def test_a_missing_page_serves_nobody(client_errors, unserved_s) -> None:
+    site = Site(0)
+    for now in range(51):
+        site.note({("m1", "shop.test"): Load(now, now, client_errors=client_errors * now)}, now)
+    assert site.visits(50).unserved_s == unserved_s
+
+
+def test_a_route_without_an_instance_has_a_load_too() -> None:
+    statistics = Statistics({"shop.test": RouteCounts((0, 9, 0, 2, 7), 0)}, 0, 0, held_requests={"shop.test": 4})
+    load = Load(0, 0, held=4, refused=7, client_errors=2, has_failed=True)
+    assert site_loads({}, statistics, {"shop.test"}) == {"shop.test": load}
+
+
 def test_a_held_request_does_not_make_a_quiet_route_slow():
     """Otherwise a lock would go unnoticed in the release that follows a failed one."""
 
@@ -78,10 +114,10 @@ def test_the_requests_of_all_ingresses_are_added_up() -> None:
 
 
 def test_failures_that_have_ended_long_ago_are_forgotten() -> None:
-    silence = Silence()
+    site = Site(0)
     for now in SECONDS:
-        silence.note({("m1", "shop.test"): Load(min(now, 5), min(now, 5), errors=min(now, 5))}, now)
-    assert not silence.is_hanging(now)
+        site.note({("m1", "shop.test"): Load(min(now, 5), min(now, 5), errors=min(now, 5))}, now)
+    assert not site.visits(now).is_hanging
 
 
 @pytest.mark.parametrize(
@@ -98,9 +134,8 @@ def test_a_site_hangs_if_nobody_gets_a_page(load, is_slow, seconds) -> None:
     assert hangs_at(lambda now: {"m1": replace(load(now), is_slow=is_slow)}, range(600)) == 1 + seconds
 
 
-def test_requests_that_were_abandoned_long_ago_and_errors_among_pages_are_no_evidence() -> None:
+def test_requests_that_were_abandoned_long_ago_are_no_evidence() -> None:
     assert hangs_at(lambda now: {"m1": Load(20, 10)}, range(600)) is None
-    assert hangs_at(lambda now: {"m1": Load(now, now, errors=now - now // 10)}, range(600)) is None
 
 
 def test_neither_canceled_downloads_nor_interim_responses_change_a_load() -> None:

@@ -145,13 +145,13 @@ def test_the_check_ends_a_silent_start(outcome) -> None:
 @given(lock=Case(NODE, "alteration", "forgotten_transaction", _LONG_S, "start-first", path="/"))
 def test_the_old_version_is_stopped_for_a_statement_that_blocks_its_visitors(outcome) -> None:
     assert_live(outcome)
-    assert "answered nothing" in outcome.output
+    assert "kept waiting for its database" in outcome.output
 
 
 @given(slow_requests=Case(NODE, "connect output", "slow_answers", _LONG_S, "start-first", path="/report"))
 def test_slow_requests_beside_a_slow_boot_are_answered(outcome) -> None:
     assert_live(outcome)
-    assert "answered nothing" not in outcome.output and not outcome.failed_requests
+    assert "kept waiting for its database" not in outcome.output and not outcome.failed_requests
 
 
 @given(crash=Case(NODE, "crash", deadline=_LONG_S))

@@ -10,7 +10,8 @@ import pytest
 
 from fleet.figures._requests import RequestMeter
 from fleet.ingress._gaps import Gaps
-from fleet.ingress._hangs import HANG_S, Load, Silence, loads_of
+from fleet.ingress._hangs import HANG_S, Load, loads_of
+from fleet.ingress._hangs import Site as FollowedSite
 from fleet.ingress._passes import REFUSED_HEADER
 from fleet.ingress._silent_routes import SILENT_S, SilentRoutes
 from fleet.ingress.records import RouteRecord
@@ -139,12 +140,12 @@ def test_a_hang_is_noticed_whatever_happened_before(site: Site, is_held: bool) -
         cancel(site, site.mix(is_held))
     site.mix(is_held)
     routes = SilentRoutes()
-    silence = Silence()
+    followed = FollowedSite(0)
 
     def verdicts(now: float) -> tuple[bool, bool]:
         routes.note(site.traffic(), site.ingress.statistics(), now)
-        silence.note({("m1", site.host): site.load()}, now)
-        return silence.is_hanging(now), site.host in routes.silent(now)
+        followed.note({("m1", site.host): site.load()}, now)
+        return followed.visits(now).is_hanging, site.host in routes.silent(now)
 
     assert verdicts(0) == verdicts(1) == verdicts(1000) == (False, False), "streams and downloads do not wait"
     site.send("GET /stuck")
@@ -156,7 +157,7 @@ def test_a_hang_is_noticed_whatever_happened_before(site: Site, is_held: bool) -
     assert verdicts(1001 + HANG_S) == (True, False), "an interim response is no answer"
     assert verdicts(1001 + SILENT_S)[1]
     assert status_of(site.send("GET /", WEBSOCKET)) == 101
-    assert verdicts(1002 + SILENT_S) == (False, False)
+    assert verdicts(1002 + SILENT_S) == (True, False), "three requests still wait, although the route is not silent"
 
 
 def test_old_errors_count_again_neither_after_a_hold_nor_after_a_reload(site: Site) -> None:

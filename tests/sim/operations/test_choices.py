@@ -185,7 +185,7 @@ def test_a_service_behind_a_proxy_may_drop_a_port_that_its_file_still_exposes(tr
 @given("release-readme-awaits_lock")
 def test_a_release_says_that_the_site_has_hung(trial):
     report = release(trial)
-    assert report.status == 0 and "answered nothing" in report.output and "order: stop-first" in report.output
+    assert report.status == 0 and "stopped the old version of shop-web.service early" in report.output
 
 
 def hang(trial):
