@@ -122,9 +122,9 @@ class Comeback:
         if name not in self._worked:
             return run.is_ailing and (run.state.is_looping or self._waited_s(name) >= WATCH_S)
         rollout = self._seen[name].rollout
-        is_given_up = rollout is not None and rollout.goal == run.state.version and unit in rollout.failed
-        has_missed_deadline = is_given_up and not run.state.crashes
-        is_starting = not (run.is_troubled or has_missed_deadline) and self._calm_since(name) < math.inf
+        if rollout is not None and rollout.goal == run.state.version and unit in rollout.failed and not run.restarts:
+            return self._now - rollout.changed.get(unit, self.since) >= WATCH_S  # The rollout has waited for its start.
+        is_starting = not run.is_troubled and self._calm_since(name) < math.inf
         return self._waited_s(name) >= (self._parts[name].policy.deadline if is_starting else WATCH_S)
 
     def _waited_s(self, name: str) -> float:
@@ -137,7 +137,9 @@ class Comeback:
         needed = set(reachable(name, lambda other: self._parts[other].after))
         if not self._is_database(name):  # Many files do not declare that dependency.
             needed.update(filter(self._is_database, self._parts))
-        services = (other for other in needed - {name} if not self._parts[other].is_job)
+        services = [other for other in needed - {name} if not self._parts[other].is_job]
+        if any(self._seen[other].differs(self._parts[other]) for other in services):
+            return math.inf  # It may work as soon as that has its old version, too.
         states = (run.state for other in services for run in self._seen[other].runs.values() if run.is_launched)
         return max(self._began, calm_since(states, 0.0))
 

@@ -38,6 +38,8 @@ def _last_step(record: AppRecord, to: int) -> Release | None:
     if not to and newest.undoes:  # repeated rollbacks go further back, not to and fro
         return next((one for one in record.releases if one.number == newest.restores and not one.undoes), None)
     live = to or newest.restores or (newest.before.live if newest.before is not None else 0)
+    while not to and (kept := record.find_release(live)) and kept.retried and kept.relapse and kept.before:
+        live = kept.before.live  # It has gone forward without ever working, so it was only an attempt.
     attempts = [one for one in record.releases if one.before is not None and one.before.live == live and not one.undoes]
     if not attempts:
         return None if to else newest

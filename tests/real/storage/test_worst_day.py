@@ -50,7 +50,7 @@ def move_in(album: Album) -> None:
 def undo_a_bad_release(album: Album) -> None:
     album.write()
     output = album.project.run(1, "deploy", VERSION="2")
-    assert "the old release 1 fails too" in output and "was rolled back" not in output
+    assert "release 2 of album is live, but does not work" in output and "was rolled back" not in output
     assert [one["fix"] for one in failed_releases(album.site)] == ["argosy app rollback album --data --before 2"]
     assert "all writes since" in follow(album.site, output, "app rollback album --data --before 2")
     assert album.project.status()["state"] == "running" and not failed_releases(album.site)

@@ -139,9 +139,10 @@ class Shop:
         return plan
 
     def outcome(self, texts: dict[str, str], replicas: int = 2) -> str:
-        """Deploy any files; returns why the release has failed, or nothing."""
+        """Deploy any files; returns why the release has failed or does not work, or nothing."""
         self.release(texts, replicas)
-        return str(self.ended()["reason"])
+        release = self.ended()
+        return str(release["reason"] or release["relapse"])
 
     def states(self) -> dict[str, str]:
         return {

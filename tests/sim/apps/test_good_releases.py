@@ -126,14 +126,32 @@ def web_versions(shop: Shop) -> str:
     return "".join(sorted("".join(v for unit, v in shop.running().items() if "web" in unit).replace("+", "")))
 
 
-def fail_after_migration(shop: Shop, failing: set[str], web: str = "web@") -> None:
-    """Returns when the rollback has given one instance the old version, which the migration has broken."""
+def fail_after_migration(shop: Shop, failing: set[str], web: str = "web@", is_ordered: bool = True) -> None:
+    """Returns when the rollback has given one instance the old version, which the migration has broken.
+
+    ``is_ordered``: a person has asked for that rollback too, so that it stands.
+    """
     shop.fleet.books.everywhere.add("shop-web.service")
     assert not shop.outcome(release_of("1", "1", web), 3)
     shop.release(release_of("2", "bad", web), 3)
     shop.stage.wait(lambda: web_versions(shop) == "222")
     failing.add("1")
     shop.stage.wait(lambda: web_versions(shop) == "122")
+    if is_ordered:
+        shop.fleet.do("app.rollback", name="shop")
+
+
+@pytest.mark.parametrize("web", ["web@", "web"])
+def test_an_automatic_rollback_goes_forward_and_spares_the_healthy_instances(
+    shop: Shop, failing: set[str], web: str
+) -> None:
+    fail_after_migration(shop, failing, web, is_ordered=False)
+    shop.started.clear()
+    release = shop.ended(60)
+    assert release["state"] == "current" and "shop-last.service" in release["relapse"]
+    assert web_versions(shop) == "222" and "cache" in shop.running()
+    assert sum(start.startswith("web") and start.endswith(" 2") for start in shop.started) == 1
+    assert "migrate 2" not in shop.started
 
 
 @pytest.mark.parametrize("web", ["web@", "web"])

@@ -95,14 +95,14 @@ def test_a_mistake_in_another_service_rejects_no_image(theatre, options):
     assert theatre.states() == ["current", "new"]
 
 
-def test_an_update_says_when_the_old_release_fails_too(theatre):
+def test_an_update_says_when_neither_release_works(theatre):
     theatre.crashes = lambda unit, version: unit == "shop-web.service" and "2" in theatre.production()
     theatre.publish("2")
     said = theatre.app("update", *TEST, status=1)
     for text in (said, theatre.app("rehearsals"), theatre.app("rehearsals", "1")):
-        assert "the old release fails too" in text and "argosy app backups shop" in text
+        assert "went live, but did not work" in text and "argosy app backups shop" in text
     theatre.crashes = lambda unit, version: False
     theatre.publish("3")
     theatre.app("deploy", "--pull")
     later = theatre.app("rehearsals", "1")
-    assert "the old release failed too" in later and "argosy app backups" not in later
+    assert "went live, but did not work" in later and "argosy app backups" not in later

@@ -46,12 +46,13 @@ class Case:
 
     def __init__(self, site: VolumeSite, shell: Shell, patch: pytest.MonkeyPatch) -> None:
         self.site, self.shell, self.shop, self.patch = site, shell, Shop(site, patch), patch
+        self.migrates = True
         run = SimHandle.run
 
         def run_image(handle: SimHandle, step: str, command: Any) -> None:
             run(handle, step, command)
             if (shim := handle._shim) is not None and shim.unit == "shop-web.service" and shim.main is not None:
-                if command.create["Image"].endswith(":migrates"):
+                if self.migrates and command.create["Image"].endswith(":migrates"):
                     self.write(b"migrated")
                 if self._read(ROWS) == b"migrated":
                     site.world.call_later(0.3, lambda main=shim.main: exit_with(1, shim, main))
@@ -129,7 +130,7 @@ def test_one_command_undoes_a_release_that_migrates_and_fails_and_another_undoes
     assert status["way_back"].endswith("'argosy app rollback shop --data --before 2'")
     (problem,) = case.problems()
     assert (problem["severity"], problem["fix"]) == ("critical", "argosy app rollback shop --data --before 2")
-    assert "the old release 1 fails too" in problem["summary"]
+    assert "release 2 of shop is live, but does not work" in problem["summary"]
     assert case.data() == [b"migrated"] * 2, "data is never rolled back automatically"
     assert case.shop.outcome(files("2", storage)), "a second attempt takes snapshots of the damaged data"
 
@@ -347,13 +348,14 @@ def test_nothing_runs_on_half_of_a_rollback_until_it_is_finished_or_given_up(cas
 def test_a_relapse_that_was_repaired_by_hand_is_neither_blamed_nor_returned_to(case: Case) -> None:
     case.start()
     assert case.shop.outcome(files("migrates"))
+    case.migrates = False
     for volume in (FILES, ROWS):
         case.shell.run("volume", "restore", volume, "--snapshot", "before-release-2")
     case.site.wait(lambda: not case.shop.releases()[-1]["relapse"], 120)
     case.write(b"orders")
     assert not case.shop.outcome(files("3"))
     case.write(b"bad")
-    assert case.roll_back().exit_code == 0 and case.runs("1", b"orders")
+    assert case.roll_back().exit_code == 0 and case.runs("migrates", b"orders")
 
 
 def test_a_release_without_copies_is_not_undone_with_those_of_an_earlier_attempt(case: Case) -> None:
