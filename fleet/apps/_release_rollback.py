@@ -34,7 +34,7 @@ class RollbackTurn(Turn):
             return Step(self._step().record, stops_backup=self._facts.backup is not None)
         if self._free_predecessors():
             return self._step()
-        if forward := self._go_forward(self._comeback.exits()):
+        if forward := self._go_forward(self._comeback.plain_failures()):
             return forward
         remaining = unreturned(self._progress)
         waits = self._deployment.waits

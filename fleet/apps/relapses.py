@@ -19,7 +19,7 @@ from ..records.units import Served
 from ..storage.snapshots import KEPT_S
 from ..volumes import databases
 from ._predecessors import predecessor
-from .parts import Seen
+from .parts import Seen, migrations_in
 from .records import AppRecord, Contents, Part, Progress
 from .replicas import instance_spec
 
@@ -68,10 +68,17 @@ class Comeback:
         #: When the rollback last changed something. A run that it has never touched may be broken by the data, too.
         self.since = max((one.since for one in self._progress.values()), default=self._began)
 
-    def exits(self) -> Iterator[Relapse]:
-        """Yield the old services that plainly exit. That is known before the rest of the rollback is done."""
+    def plain_failures(self) -> Iterator[Relapse]:
+        """Yield the old services that exit, or that have kept running and stay unhealthy.
+
+        Neither is merely slow to start, so this is known before the rest of the rollback is done.
+        """
+        quiet_s = self._now - migrations_in(self._seen).quiet_since()
         for name, unit, run in self._old_runs():
-            if run.state.crashes and self._keeps_exiting(name, run):
+            if run.state.well:
+                continue
+            has_kept_running = 0 < run.entered < self._began
+            if self._keeps_exiting(name, run) or (has_kept_running and min(quiet_s, self._waited_s(name)) >= WATCH_S):
                 yield self.of_unit(name, unit, run.state.reason)
 
     def verdicts(self) -> Iterator[Relapse | None]:

@@ -67,7 +67,7 @@ def test_visitors_return_when_the_new_version_fails_during_its_monitor_time(site
 def test_a_failed_release_checks_the_container_that_it_returns_to(site: Visited) -> None:
     site.begin()
     output = site.release("vandal", 1)
-    assert "the old release 1 fails too" in output
+    assert "the old version did not come back" in output and "is live, but does not work" in output
     site.world.run(10)
     live = site.yard.fleet.leader().host.raft.view.store.live
     assert UnitRecord.load(live[key_of(UNITS, UNIT)].value).previous is None, "the overlap has not ended"

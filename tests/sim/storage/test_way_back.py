@@ -141,7 +141,7 @@ def test_one_command_undoes_a_release_that_migrates_and_fails_and_another_undoes
     assert "'argosy app rollback shop --data --before 4' brings it back" in result.output
     assert case.problems() == []
     case.write(b"newer")
-    assert "the old release 1 fails too" in case.roll_back("--before", "4").output
+    assert "the old release 2 fails too" in case.roll_back("--before", "4").output
     assert case.data() == [b"migrated"] * 2
     assert case.roll_back("--before", "5").exit_code == 0 and case.runs("1", b"newer")
 
