@@ -22,19 +22,19 @@ class DatabaseWatch:
         self._context = context
         self._on_change = on_change
         self._changes: DataChanges | None = None
-        # The container that is being probed.
-        self._container = ""
+        # The main process of the container that is being probed.
+        self._pid = 0
         # It grows when the probes begin and end. The results of an earlier round are ignored.
         self._round = 0
 
     def shown(self, state: StateRecord, spec: UnitSpec | None) -> StateRecord:
         """Return a state with what changes, if that is known. The probes last for as long as ``spec`` is given."""
-        container = (state.container or "") if spec is not None else ""
-        if container != self._container:
-            self._container = container
+        pid = state.pid if spec is not None else 0
+        if pid != self._pid:
+            self._pid = pid
             self._round += 1
             self._changes = None
-            if container and spec is not None and (command := command_for(spec)):
+            if pid and spec is not None and (command := command_for(spec)):
                 self._context.turns.start_task(self._probe(command, self._round))
         return state if self._changes is None else replace(state, data_changes=self._changes)
 

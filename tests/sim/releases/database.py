@@ -13,6 +13,7 @@ class Connection:
     """One client's socket, with the figures that the kernel keeps of it."""
 
     name: str
+    port: int
     sent: int = _LOGIN
     received: int = _LOGIN
     #: The server is executing its statement, or that waits for a lock.

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
+import pytest
+
 from fleet.workloads import Activity, Exchange, LogLine
+from runners.sim.processes import SimHandle
 
 from ..operations import programs
 from ..operations.project import NEW, OLD
@@ -44,6 +47,8 @@ class Program(programs.Program):
     #: It starts a client for each step, which is connected too briefly for any look to find it.
     has_brief_clients: bool = False
     has_postgres: bool = True
+    #: The connections that it has closed. The kernel remembers each for a while.
+    closed: int = 0
 
     def open_ports(self) -> tuple[int, ...]:
         is_listening = self.is_up or (self.is_alive and self.has_starting_page)
@@ -51,6 +56,8 @@ class Program(programs.Program):
 
     def measure(self) -> Activity:
         activity = Activity({1: self.cpu_s}, accepting=self.open_ports())
+        if self.closed:
+            activity = activity._replace(closed=frozenset({f"client {self.closed}"}))
         if self.service.name == DATABASE:
             return activity._replace(writes={f"{ROWS}/wal": 50})
         if (connection := self.connection) is None or self.has_brief_clients:
@@ -61,6 +68,7 @@ class Program(programs.Program):
         return activity._replace(
             connections=names,
             databases=names,
+            client_ports={connection.name: connection.port},
             awaiting=names if is_awaiting else frozenset(),
             exchanges={connection.name: Exchange(connection.sent, connection.received)},
         )
@@ -81,12 +89,25 @@ class Programs(programs.Programs):
         self.project = project
         self.database = Database()
         self.database.is_lock_lasting = project.old_version is OldVersion.LOCKED_OUT
+        #: How often the database has been asked what changes.
+        self.probes = 0
         #: When the migration has ended.
         self.migrated_at = math.inf
         #: What has happened, with its time.
         self.events: list[tuple[float, str]] = []
         self._steps = round(migration_s)
         self.observers.append(self._begin)
+
+    def _teach_engine(self, patch: pytest.MonkeyPatch) -> None:
+        def answer_probe(handle: SimHandle, argv: list[str], done: Callable[[str | None], None]) -> None:
+            self.probes += 1
+            clients = (program.connection for program in self.running() if program.connection is not None)
+            lines = [f"schema {self.database.schema_changes}", f"rows {self.database.written_rows}"]
+            lines += [f"busy {client.port}" for client in clients if client.is_pending]
+            handle._owner.machine.later(0.2, lambda: done("\n".join(lines)))
+
+        super()._teach_engine(patch)
+        patch.setattr(SimHandle, "read_inside", answer_probe)
 
     def _tell(self, program: Program, text: str) -> None:
         self.events.append((self._world.now, f"{program.shim.unit} (version {program.version}) {text}"))
@@ -115,7 +136,7 @@ class Programs(programs.Programs):
         self._disconnect(program)
 
     def _connect_to_database(self, program: Program) -> Connection:
-        program.connection = Connection(f"{program.shim.unit} at {self._world.now}")
+        program.connection = Connection(f"{program.shim.unit} at {self._world.now}", 32_768 + self.all.index(program))
         return program.connection
 
     def _disconnect(self, program: Program) -> None:
@@ -231,6 +252,7 @@ class Programs(programs.Programs):
             else:
                 database.schema_changes += 1
             database.steps_done += 1
+            program.closed += program.has_brief_clients
             if manner is not Manner.QUICK:
                 program.print(f"step {database.steps_done}")
             yield
@@ -244,6 +266,7 @@ class Programs(programs.Programs):
             self._disconnect(program)  # A refused login is over too soon for any look to find it.
         while afterwards is not Afterwards.WORKS:
             if afterwards is Afterwards.RETRIES:
+                program.closed += 1
                 program.print("password authentication failed; trying again")
             yield
 
