@@ -279,6 +279,8 @@ class Activity(NamedTuple):
     databases: frozenset[str] = frozenset()
     #: The ports of their own ends, by which a database knows its clients.
     client_ports: Mapping[str, int] = MappingProxyType({})
+    #: The ports to which ``connections`` lead.
+    peer_ports: frozenset[int] = frozenset()
     #: The names of the connections to databases that were closed a short time ago.
     closed: frozenset[str] = frozenset()
 

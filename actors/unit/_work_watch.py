@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from fleet.container._database_probe import awaits_lock
 from fleet.container._start_checks import may_migrate
 from fleet.container._work import LOOK_S, PAUSE_S, Look, Stage, Verdict, Work, judge
 from fleet.deploy._replacement import LOOP_RESTARTS, SERVED_DEADLINES
@@ -27,6 +28,15 @@ from .context import UnitContext
 
 #: The seconds for which a run that is ready at once may boot before it migrates.
 _BOOT_S = 60.0
+#: The most ports that a state names as those to which its run is connected.
+_PEER_PORTS_MAX = 16
+
+
+class _Wait(NamedTuple):
+    """What else is known about a run that has awaited one statement for a while."""
+
+    peer_ports: tuple[int, ...] = ()
+    is_for_lock: bool = False
 
 
 class Start(NamedTuple):
@@ -59,6 +69,7 @@ class WorkWatch:
         self._is_ready = False
         # It has awaited one statement for so long that it may be waiting for a lock.
         self._awaits_statement = False
+        self._wait = _Wait()
         # It has used a database or a volume, so the leader is asked for an insight.
         self._uses_data = False
         # It grows when a watch begins and ends. The results of an earlier round are ignored.
@@ -116,6 +127,8 @@ class WorkWatch:
             is_at_work=is_at_work,
             work_ended=0.0 if self.is_at_work else until,
             awaits_statement=self._awaits_statement if is_at_work else None,
+            peer_ports=self._wait.peer_ports,
+            awaits_lock=self._wait.is_for_lock,
             uses_data=self._uses_data,
         )
 
@@ -124,6 +137,7 @@ class WorkWatch:
         self._spec = None
         self.shows_life = False
         self._awaits_statement = False
+        self._wait = _Wait()
         self._uses_data = False
         self.accepting = ()
         self.busy_at = -math.inf
@@ -161,6 +175,7 @@ class WorkWatch:
                 self.busy_at = turns.now()
             if may_migrate(spec):
                 self._follow_work(spec, start, look, answers)
+            self._wait = self._wait_of(activity)
             # Once a program accepts connections somewhere, its lines may be those of its health check.
             is_alive = look.is_busy or self.is_at_work or (look.stirs and not self.accepting)
             if is_alive and not answers:
@@ -173,6 +188,13 @@ class WorkWatch:
                 self._on_change()
             if activity is None and not (self.is_at_work or self.shows_life):
                 return
+
+    def _wait_of(self, activity: Activity | None) -> _Wait:
+        if activity is None or not self._awaits_statement:
+            return _Wait()
+        changes = self._insight().changes
+        is_for_lock = changes is not None and awaits_lock(activity.client_ports.values(), changes)
+        return _Wait(tuple(sorted(activity.peer_ports)[:_PEER_PORTS_MAX]), is_for_lock)
 
     def _stage(self, spec: UnitSpec, start: Start, answers: bool) -> Stage:
         if self._is_ready:
@@ -232,8 +254,8 @@ class WorkWatch:
         deadlines = SERVED_DEADLINES if self._workload.notes.is_on_trial else 1
         return self.is_at_work or self._age_s() < deadlines * spec.update.deadline
 
-    def _told(self) -> tuple[bool, ...]:
-        return self.is_at_work, self.shows_life, self._awaits_statement, self._uses_data
+    def _told(self) -> tuple[object, ...]:
+        return self.is_at_work, self.shows_life, self._awaits_statement, self._wait, self._uses_data
 
     def _note_work(self, seconds: float) -> None:
         self.worked_at = self._context.turns.now()

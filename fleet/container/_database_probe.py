@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from ..records.units import DataChanges
@@ -49,6 +49,8 @@ server=$(ask postgres "
     union all select 'rows.open', coalesce(max(query_start)::text, '') from writers
     union all select 'busy', client_port::text from clients
         where state = 'active' and query_start < now() - interval '2 s'
+    union all select 'locked', client_port::text from clients
+        where wait_event_type = 'Lock' and query_start < now() - interval '2 s'
     union all (select 'database', datname::text from pg_database
         where datallowconn and not datistemplate order by oid desc limit 8)") || exit
 printf '%s\\n' "$server"
@@ -79,6 +81,8 @@ export MYSQL_PWD
         where table_schema not in ('information_schema', 'mysql', 'performance_schema', 'sys');
     select 'busy', substring_index(host, ':', -1) from information_schema.processlist
         where command in ('Query', 'Execute') and time >= 2 and id <> connection_id();
+    select 'locked', substring_index(host, ':', -1) from information_schema.processlist
+        where (state like 'Waiting for%lock' or state = 'User lock') and time >= 2;
     show global status where variable_name regexp
         if(version() like '%MariaDB%', '^Handler_(write|update|delete)$', '^Innodb_rows_(inserted|updated|deleted)$')"
 """
@@ -95,6 +99,8 @@ class Marks(NamedTuple):
     rows: Mapping[str, str]
     #: The ports of the clients whose statements have been running for some time. It is 0 for a Unix socket.
     busy_ports: tuple[int, ...] = ()
+    #: The same for the clients whose statements are waiting for a lock.
+    locked_ports: tuple[int, ...] = ()
 
 
 def command_for(spec: UnitSpec) -> list[str]:
@@ -111,8 +117,21 @@ def read_marks(output: str) -> Marks | None:
     lines = [(words[0], " ".join(words[1:])) for line in output.splitlines() if (words := line.split())]
     schema = {name: value for name, value in lines if name.startswith("schema")}
     rows = {name: value for name, value in lines if name.startswith(("rows", "Handler_", "Innodb_rows_"))}
-    busy = {int(value) if re.fullmatch(r"[0-9]{1,5}", value) else 0 for name, value in lines if name == "busy"}
-    return Marks(schema, rows, tuple(sorted(busy)[:_BUSY_MAX])) if schema else None
+    return Marks(schema, rows, _ports(lines, "busy"), _ports(lines, "locked")) if schema else None
+
+
+def _ports(lines: list[tuple[str, str]], kind: str) -> tuple[int, ...]:
+    ports = {int(value) if re.fullmatch(r"[0-9]{1,5}", value) else 0 for name, value in lines if name == kind}
+    return tuple(sorted(ports)[:_BUSY_MAX])
+
+
+def awaits_lock(client_ports: Collection[int], changes: DataChanges) -> bool:
+    """Return whether a program with these ports waits for a lock.
+
+    The database knows none of them if a pooler is in between. Any client's wait may then be the program's.
+    """
+    known = set(client_ports).intersection((*changes.busy_ports, *changes.locked_ports))
+    return not known.isdisjoint(changes.locked_ports) if known else bool(changes.locked_ports)
 
 
 class History:
@@ -129,4 +148,4 @@ class History:
         self._marks = marks
         self._schema_changes.append(marks.schema != before.schema)
         self._row_changes.append(marks.rows != before.rows)
-        return DataChanges(any(self._schema_changes), sum(self._row_changes) > 1, marks.busy_ports)
+        return DataChanges(any(self._schema_changes), sum(self._row_changes) > 1, marks.busy_ports, marks.locked_ports)

@@ -55,6 +55,8 @@ class DataChanges(Record, frozen=True, omit_defaults=True):
     rows: bool = False
     #: The ports of the clients whose statements have been running for some time.
     busy_ports: tuple[int, ...] = ()
+    #: The same for the clients whose statements are waiting for a lock.
+    locked_ports: tuple[int, ...] = ()
 
 
 class Insight(Record, frozen=True, omit_defaults=True):

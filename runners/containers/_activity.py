@@ -75,6 +75,7 @@ def measure(pid: int, writes: VolumeWrites | None = None) -> Activity:
         exchanges=exchanges,
         databases=databases,
         client_ports={socket.inode: socket.port for socket in own if socket.inode in databases},
+        peer_ports=frozenset(socket.peer_port for socket in own if socket.inode in connections),
         closed=listeners.closed_inside(pid, _DATABASES),
         writes=writes.take(processes) if writes is not None else {},
     )

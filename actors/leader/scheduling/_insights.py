@@ -79,6 +79,7 @@ def _changes(view: View, spec: UnitSpec) -> DataChanges | None:
         schema=any(report.schema for report in reports),
         rows=any(report.rows for report in reports),
         busy_ports=tuple(sorted({port for report in reports for port in report.busy_ports})),
+        locked_ports=tuple(sorted({port for report in reports for port in report.locked_ports})),
     )
 
 
