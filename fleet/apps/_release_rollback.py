@@ -66,6 +66,8 @@ class RollbackTurn(Turn):
         """End the release when it is known whether the old services work again. If they do not, that is a relapse."""
         facts = self._facts
         verdicts = list(self._comeback.verdicts())
+        if not verdicts and self._record.window is None:
+            verdicts = list(self._comeback.site_verdicts(facts.visits))
         relapses = [one for one in verdicts if one is not None]
         if forward := self._go_forward(relapses):
             return forward

@@ -106,10 +106,8 @@ class Facts:
 class ReleaseFailure(Exception):
     """Raised within a step when the release cannot succeed. It names the unit that is to blame."""
 
-    def __init__(self, unit: str, why: str, cause: Cause, is_early: bool = False) -> None:
+    def __init__(self, unit: str, why: str, cause: Cause) -> None:
         super().__init__(f"{unit}: {why}")
-        #: The unit had restarts left, but visitors were waiting for it.
-        self.is_early = is_early
         self.unit = unit
         self.why = why
         self.cause = cause

@@ -15,18 +15,19 @@ from .._graph import reachable
 from ..causes import Cause
 from ..deploy._replacement import calm_since, has_failed_visitors
 from ..deploy.health import Run, settling_time
+from ..ingress._hangs import Visits
 from ..records.units import Served
 from ..storage.snapshots import KEPT_S
 from ..volumes import databases
+from . import _repairs
 from ._predecessors import predecessor
+from ._repairs import SITE_IS_DOWN, Repair
 from .parts import Seen, migrations_in
 from .records import AppRecord, Contents, Part, Progress
 from .replicas import instance_spec
 
 #: The most seconds for which a service is watched after its return, unless it is still starting.
 WATCH_S = 30.0
-#: How a release fails whose containers look well.
-SITE_IS_DOWN = "its site answers only with errors, or not at all"
 #: The causes of failures that would hit any version.
 _OF_THE_CLUSTER = (Cause.MACHINE, Cause.PLACEMENT, Cause.NETWORK, Cause.STORAGE)
 
@@ -102,10 +103,18 @@ class Comeback:
         is_due_to_release = name in self._worked and is_own and self._calm_since(name) < math.inf
         return Relapse(name, self._describe(unit, reason), is_due_to_release, self._worked.get(name) == Served())
 
-    def of_site(self, has_answered_before: bool) -> Relapse:
-        """Return the relapse of a site that does not answer."""
-        is_calm = all(self._calm_since(name) < math.inf for name in self._worked if name in self._parts)
-        return Relapse("", SITE_IS_DOWN, has_answered_before and is_calm)
+    def site_verdicts(self, visits: Visits) -> Iterator[Relapse | None]:
+        """Yield the relapse of the site once its services look well, or None while its visitors have not shown that."""
+        if not self._progress:
+            return
+        calm = max((self._calm_since(name) for name in self._worked if name in self._parts), default=0.0)
+        ready = (run.state.since for _, _, run in self._old_runs() if not run.restarts)
+        up_since = max(self.since, *ready, calm if calm < math.inf else 0.0)
+        repair = _repairs.judge(visits, self._now - up_since)
+        if repair is Repair.OPEN:
+            yield None
+        elif repair is not Repair.DONE:
+            yield Relapse("", SITE_IS_DOWN, repair is Repair.FAILED and not visits.was_down and calm < math.inf)
 
     def _old_runs(self) -> Iterator[tuple[str, str, Run]]:
         """Yield the part, name and state of each watched unit that is to run with its old file."""
@@ -160,7 +169,14 @@ def is_open(record: AppRecord) -> bool:
     return record.deployment is None and any(one.relapse and one.number >= record.current for one in record.releases)
 
 
-def after_recovery(record: AppRecord, live: Contents, seen: Mapping[str, Seen], now: float) -> AppRecord:
+def is_site_down(record: AppRecord) -> bool:
+    """Whether the newest release has left a site that does not answer, although its containers look well."""
+    return record.releases[-1].relapse == SITE_IS_DOWN
+
+
+def after_recovery(
+    record: AppRecord, live: Contents, seen: Mapping[str, Seen], visits: Visits, now: float
+) -> AppRecord:
     """The record without its relapse, if all services have been well for a while, as after a restore by hand.
 
     A later failure has another cause, and the data from before the failed release is no longer the way back.
@@ -168,6 +184,8 @@ def after_recovery(record: AppRecord, live: Contents, seen: Mapping[str, Seen], 
     runs = [run for name, part in live.parts.items() if not part.is_job for run in seen[name].runs.values()]
     started = [run for run in runs if run.is_launched]
     is_well = bool(started) and all(run.state.well and now - run.state.since >= WATCH_S for run in started)
+    if is_site_down(record) and not _repairs.has_recovered(visits):
+        is_well = False
     if not is_well and now < record.releases[-1].ended + KEPT_S:
         return record
     releases = tuple(replace(one, relapse="") if one.number >= record.current else one for one in record.releases)

@@ -44,6 +44,7 @@ from ..volumes.operations import STOP_WAIT_S, is_waiting
 from . import (
     _late_ports,
     _predecessors,
+    _repairs,
     _way_forward,
     failed_images,
     maintenance,
@@ -55,6 +56,7 @@ from . import (
 from ._blockage import Blockage
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
+from ._repairs import SITE_IS_DOWN, Repair
 from .data_jobs import release_backup_unit
 from .parts import Seen, dependents_first
 from .records import AppRecord, Change, MaintenancePlan, Moment, Part, PendingBackup, Phase, Progress, Stage
@@ -437,9 +439,22 @@ class _Turn(RollbackTurn):
                 self._advance(name)
         if self._edits or any(self._stage(name) is not Stage.DONE for name in waits) or self._awaits_ports():
             return self._step()
-        if self._awaits_replaced_runs():
+        if self._awaits_replaced_runs() or self._awaits_repair():
             return self._step()
         return self._go_live()
+
+    def _awaits_repair(self) -> bool:
+        """Return whether the visitors have yet to show that a rollback, or the way forward, has repaired the site.
+
+        If it has not, the release goes live all the same, and records that.
+        """
+        if not (self._release.restores or self._release.retried) or self._record.window is not None:
+            return False
+        up_since = max((one.since for one in self._progress.values()), default=self._release.began)
+        repair = _repairs.judge(self._facts.visits, self._now - up_since)
+        if repair in (Repair.PARTIAL, Repair.FAILED):
+            self._amend_release(replace(self._release, relapse=SITE_IS_DOWN))
+        return repair is Repair.OPEN
 
     def _start_the_rest(self) -> Step:
         """Give the remaining parts their new files without judging them, because the release has no way back.

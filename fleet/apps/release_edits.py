@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
-from ..deploy.health import Run
-from ..records import Desired, RolloutPolicy
+from ..records import Desired, RolloutKind, RolloutPolicy
 from .parts import Seen
 from .records import Part
 
@@ -96,17 +95,12 @@ def stop_edits(name: str, part: Part, seen: Seen) -> list[Edit]:
 def unjudged_edits(part: Part, seen: Seen, edits: Iterable[Edit]) -> list[Edit]:
     """The edits of a part, changed so that its stale units are replaced at once, as Compose does it."""
     stale = set() if part.is_job else set(stale_units(part, seen))
+    # A new run of a global unit would also restart it on the machines that have kept this file.
+    again = seen.rollout is None or seen.rollout.kind is not RolloutKind.GLOBAL
     return [
-        replace(edit, again=True, stops_first=True) if isinstance(edit, Put) and edit.unit in stale else edit
+        replace(edit, again=again, stops_first=True) if isinstance(edit, Put) and edit.unit in stale else edit
         for edit in edits
     ]
-
-
-def early_stop(unit: str, run: Run, part: Part | None) -> Edit:
-    """The edit that ends the old run of a unit before its turn. What ``app scale`` has added has no part."""
-    if run.has_previous:
-        return Unblock(unit)
-    return Put(unit, part, Desired.LOADED) if part is not None else Delete(unit)
 
 
 def start_edits(

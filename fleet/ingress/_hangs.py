@@ -120,7 +120,11 @@ class _Streak:
     def lasting(self) -> int:
         """Return those of the last ``seconds``, if they have gone on for that long."""
         has_lasted = bool(self._counts) and self._counts[-1][0] - self._since >= self._seconds
-        return sum(count for _, count in self._counts) if has_lasted else 0
+        return self.recent() if has_lasted else 0
+
+    def recent(self) -> int:
+        """Return those of the last ``seconds``."""
+        return sum(count for _, count in self._counts)
 
 
 class _Route:
@@ -131,11 +135,22 @@ class _Route:
         self._seconds = HANG_S * LONG_POLL_FACTOR if usual.is_slow else HANG_S
         self._begin(usual)
 
+    @property
+    def patience_s(self) -> float:
+        """The seconds for which its requests may wait."""
+        return self._seconds
+
+    @property
+    def was_failing(self) -> bool:
+        """Whether its requests were failing or piling up before the release."""
+        return self._usual.has_failed or self._usual.waiting + self._usual.held >= REQUESTS_MIN
+
     def _begin(self, load: Load) -> None:
         self._last = load
         self._readings: deque[_Reading] = deque()
         self._failed = _Streak(self._seconds)
         self._lost = _Streak(self._seconds)  # These have failed, or their visitors have left.
+        self._unanswered = _Streak(self._seconds)  # The same, even if that was usual.
 
     def note(self, load: Load, now: float) -> bool:
         """Take the next load, and return whether a visitor has been served since the previous one."""
@@ -148,10 +163,17 @@ class _Route:
         readings.append(_Reading(now, load))
         while len(readings) > 1 and readings[1].at <= now - self._seconds:
             readings.popleft()
-        failed = 0 if self._usual.has_failed else max(0, load.errors + load.refused - before.errors - before.refused)
+        errors = max(0, load.errors + load.refused - before.errors - before.refused)
+        given_up = _given_up(load) - _given_up(before)
+        failed = 0 if self._usual.has_failed else errors
         self._failed.add(failed, now)
-        self._lost.add(failed + _given_up(load) - _given_up(before), now)
+        self._lost.add(failed + given_up, now)
+        self._unanswered.add(errors + given_up, now)
         return load.successes - load.client_errors > before.successes - before.client_errors
+
+    def unanswered(self) -> int:
+        """Return the number of requests that are waiting, or have just failed."""
+        return self._last.waiting + self._last.held + self._unanswered.recent()
 
     def suffering(self) -> int:
         """Return the number of requests that have waited or failed for some seconds."""
@@ -184,6 +206,14 @@ class Visits(NamedTuple):
     is_hanging: bool = False
     #: The seconds for which nobody has been seen to be served.
     unserved_s: float = 0.0
+    #: The seconds for which the site has been followed.
+    watched_s: float = 0.0
+    #: The seconds for which a request may wait, or 0 if no ingress has a route.
+    patience_s: float = 0.0
+    #: The requests that are waiting, or have failed within that time.
+    unanswered: int = 0
+    #: It was failing before the release, and has served nobody since.
+    was_down: bool = False
 
 
 class Site:
@@ -192,6 +222,8 @@ class Site:
     def __init__(self, now: float) -> None:
         self._routes: dict[tuple[str, str], _Route] = {}
         self._suffering = 0
+        self._unanswered = 0
+        self._began = now
         self._served_at = now
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
@@ -202,7 +234,16 @@ class Site:
             elif self._routes[key].note(load, now):
                 self._served_at = now
         self._suffering = sum(self._routes[key].suffering() for key in loads)
+        self._unanswered = sum(self._routes[key].unanswered() for key in loads)
 
     def visits(self, now: float) -> Visits:
         """Return the verdict on the loads so far."""
-        return Visits(self._suffering >= REQUESTS_MIN, now - self._served_at)
+        routes = self._routes.values()
+        return Visits(
+            is_hanging=self._suffering >= REQUESTS_MIN,
+            unserved_s=now - self._served_at,
+            watched_s=now - self._began,
+            patience_s=max((route.patience_s for route in routes), default=0.0),
+            unanswered=self._unanswered,
+            was_down=self._served_at == self._began and any(route.was_failing for route in routes),
+        )

@@ -18,7 +18,6 @@ from typing import Any, ClassVar
 from brain import commands
 from brain.store import Item
 from fleet.apps import one_off, readiness, relapses, release, replicas
-from fleet.apps._blockage import old_runs
 from fleet.apps._release_states import broken_by
 from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.apps.parts import Seen, migrations_in
@@ -154,8 +153,7 @@ class Releases(IndexedActor):
         self._confirmations: dict[tuple[str, float, bool], set[str]] = {}
         # The routed ports of the releases that wait for nothing else, by application and the release's start time.
         self._open_ports: dict[tuple[str, float], OpenPorts] = {}
-        # The releases that have old runs left to replace, by application and start time, and what the ingresses say.
-        self._replacing: set[tuple[str, float]] = set()
+        # What the ingresses say about the visitors of those applications.
         self._hanging_sites = HangingSites(self, self._router, self._machine)
         # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
         self._stranded: set[str] = set()
@@ -250,7 +248,7 @@ class Releases(IndexedActor):
                 await self._observe_window(name, record)
                 await self._observe_ports(name, record)
         with suppress_and_report():
-            await self._hanging_sites.poll(self._replacing)
+            await self._hanging_sites.poll(self._followed_releases())
         self.wake()
 
     async def _observe_ports(self, name: str, record: AppRecord) -> None:
@@ -285,7 +283,6 @@ class Releases(IndexedActor):
         self._page_confirmed = {name: began for name, began in self._page_confirmed.items() if name in self._deploying}
         self._confirmations = {key: ids for key, ids in self._confirmations.items() if key[0] in self._deploying}
         self._open_ports = {key: ports for key, ports in self._open_ports.items() if key[0] in self._deploying}
-        self._replacing = {key for key in self._replacing if key[0] in self._deploying}
         self._recent_states.follow(self._deploying)
         self._check_stopping()
         if self._unchecked:  # No decision is made until it is known which units are stopping.
@@ -354,7 +351,6 @@ class Releases(IndexedActor):
         may_rename = Change.DESTROY in newest.changes.values()
         stops_units = restore_items or record.deployment.maintenance is not None or may_rename
         busy = self._still_running(seen) if stops_units else []
-        self._note_old_runs(name, record, new, old, seen)
         shows_page = self._page_confirmed.get(name) == newest.began
         ports = self._open_ports.get((name, newest.began))
         closed = ports.closed if ports is not None else lambda units: None
@@ -412,16 +408,22 @@ class Releases(IndexedActor):
             writes += _unpinning(newest.conversion)
         dropped_releases = record.kept - (updated.kept if updated is not None else set())
         writes += [commands.delete(release_key(name, number)) for number in sorted(dropped_releases)]
-        if updated is not None and updated.releases[-1].failure != newest.failure:
+        if updated is not None and updated.releases[-1].failure not in ("", newest.failure):
             logger.warning("release %d of %s has failed: %s", newest.number, name, updated.releases[-1].failure)
         return [commands.modified_at(app_key, self.items(APPS)[app_key].mod), *guards], writes
 
-    def _note_old_runs(self, name: str, record: AppRecord, new: Contents, old: Contents, seen: dict[str, Seen]) -> None:
-        """Have an application's visitors followed for as long as an old run could block its release."""
-        assert record.deployment is not None
-        self._replacing = {key for key in self._replacing if key[0] != name}
-        if record.deployment.phase in (Phase.ROLLING, Phase.RETURNING) and old_runs(record, new, old, seen):
-            self._replacing.add((name, record.releases[-1].began))
+    def _followed_releases(self) -> list[tuple[str, float]]:
+        """Return the releases whose visitors matter, each by its application and its start time.
+
+        An old run may block a release, a rollback has to repair the site, and a site that is down may recover.
+        """
+        followed = [(name, record) for name, record in self._relapsed.items() if relapses.is_site_down(record)]
+        for name, record in self._deploying.items():
+            assert record.deployment is not None
+            has_begun = record.deployment.phase is not Phase.FETCHING or record.releases[-1].retried
+            if has_begun and record.releases[-1].before is not None and record.deployment.phase is not Phase.REMOVING:
+                followed.append((name, record))
+        return [(name, record.releases[-1].began) for name, record in followed]
 
     def _restore_items(self, operation_ids: tuple[str, ...]) -> dict[bytes, Item]:
         """Return the stored volume operations with these ids, by key, leaving out any that the mirror lacks."""
@@ -440,7 +442,8 @@ class Releases(IndexedActor):
         if item is None:
             return None
         live = _load_contents(item.value)
-        updated = relapses.after_recovery(record, live, units.seen(name, live.parts), self._ports.clock.wall())
+        visits = self._hanging_sites.visits(name, record.releases[-1].began)
+        updated = relapses.after_recovery(record, live, units.seen(name, live.parts), visits, self._ports.clock.wall())
         guard = commands.modified_at(key, self.items(APPS)[key].mod)
         return ([guard], [commands.put(key, updated.dump())]) if updated != record else None
 

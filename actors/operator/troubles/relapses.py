@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from fleet.apps.records import APPS, AppRecord
-from fleet.apps.relapses import SITE_IS_DOWN, WATCH_S
+from fleet.apps.relapses import WATCH_S, is_site_down
 from fleet.apps.wording import about_unit
 from fleet.deploy.health import LOOP_RESTARTS
 from fleet.troubles import releases
@@ -36,4 +36,4 @@ def failing_service(fleet: FleetMirror, name: str, record: AppRecord, now: float
                 return about_unit(name, record, unit, run.state.reason)
             if run.restarts >= LOOP_RESTARTS and not run.is_checked and now - run.state.since < WATCH_S:
                 return about_unit(name, record, unit, f"it was restarted {run.restarts} times")
-    return SITE_IS_DOWN if record.releases[-1].relapse == SITE_IS_DOWN else ""
+    return record.releases[-1].relapse if is_site_down(record) else ""

@@ -160,9 +160,9 @@ def test_two_exits_are_a_crash(outcome) -> None:
 
 
 @given(stages=Case(NODE, "stages", "refuse_newer_data", _LONG_S))
-def test_an_upgrade_that_exits_twice_gets_its_other_restarts(outcome) -> None:
+def test_an_upgrade_that_exits_twice_goes_forward(outcome) -> None:
     assert_live(outcome)
-    assert "rest of its restarts" in outcome.output
+    assert "the old version did not come back" in outcome.output
 
 
 @given(

@@ -118,7 +118,7 @@ def test_a_site_that_was_down_before_is_no_reason_but_its_rollback_is_no_success
     old.hangs = lambda: True
     trial.world.run(40)
     report = release(trial)
-    assert report.status and "its site answers only with errors" in flat(report), report.output
+    assert report.status and "its site answers with errors" in flat(report), report.output
     trial.world.run(60)
     assert versions(trial) == [OLD] and state(trial) == "degraded" and alerts(trial)[0][0] == "critical"
     old.hangs = lambda: False
