@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
+from ..deploy.health import Run
 from ..records import Desired, RolloutKind, RolloutPolicy
 from .parts import Seen
 from .records import Part
@@ -101,6 +102,13 @@ def unjudged_edits(part: Part, seen: Seen, edits: Iterable[Edit]) -> list[Edit]:
         replace(edit, again=again, stops_first=True) if isinstance(edit, Put) and edit.unit in stale else edit
         for edit in edits
     ]
+
+
+def early_stop(unit: str, run: Run, part: Part | None) -> Edit:
+    """The edit that ends the old run of a unit before its turn. What ``app scale`` has added has no part."""
+    if run.has_previous:
+        return Unblock(unit)
+    return Put(unit, part, Desired.LOADED) if part is not None else Delete(unit)
 
 
 def start_edits(
