@@ -72,6 +72,8 @@ class WorkWatch:
         self._wait = _Wait()
         # It has used a database or a volume, so the leader is asked for an insight.
         self._uses_data = False
+        # When a look has last shown a migration beyond doubt, in seconds since 1970, or 0.
+        self._migrated_at = 0.0
         # It grows when a watch begins and ends. The results of an earlier round are ignored.
         self._round = 0
 
@@ -139,6 +141,7 @@ class WorkWatch:
         self._awaits_statement = False
         self._wait = _Wait()
         self._uses_data = False
+        self._migrated_at = 0.0
         self.accepting = ()
         self.busy_at = -math.inf
         self.worked_at = -math.inf
@@ -215,23 +218,32 @@ class WorkWatch:
         is_young = self._age_s() < SERVED_DEADLINES * spec.update.deadline
         has_used_data = self._uses_data or look.talks or look.writes_steadily
         self._uses_data = has_used_data and (is_young or self.is_at_work) and not databases.written(spec)
-        verdict = judge(look, self._stage(spec, start, answers), insight.changes)
+        stage = self._stage(spec, start, answers)
+        verdict = judge(look, stage, insight.changes)
         if spec.type == "oneshot" and not insight.is_new:
             verdict = Verdict.NO_WORK  # It runs by a timer, or by hand.
         if notes.work_began and notes.restarts >= notes.restarts_before_work + LOOP_RESTARTS:
             verdict = Verdict.NO_WORK  # Its migration keeps failing.
-        seconds = self._allowance_s(spec, answers)
+        seconds = self._allowance_s(spec, answers or stage is Stage.STARTED)
         self._limit_work(seconds)
         if verdict is Verdict.MIGRATION:
             self._note_work(seconds)
+            self._migrated_at = round(self._wall(), 3)
         elif verdict is Verdict.LOOK_ALIKE:
-            limit = (notes.work_began or notes.began) + SERVED_DEADLINES * spec.update.deadline
-            if self._wall() < limit:
-                self._note_work(min(seconds, limit - self._wall()))
+            self._note_look_alike(spec, seconds)
         elif self._has_proven_itself(start) and not look.statement_s:
             self._settle()
             return
         self._awaits_statement = look.statement_s >= HANG_S
+
+    def _note_look_alike(self, spec: UnitSpec, seconds: float) -> None:
+        """Count what may be a migration until its limit. If it outlasts that it was none, and has excused nobody."""
+        notes = self._workload.notes
+        limit = (notes.work_began or notes.began) + SERVED_DEADLINES * spec.update.deadline
+        if self._wall() < limit:
+            self._note_work(seconds, limit)
+        elif notes.at_work_until == limit:
+            self._workload.note(replace(notes, at_work_until=self._migrated_at))
 
     def _allowance_s(self, spec: UnitSpec, answers: bool) -> float:
         """Return the seconds for which work counts. Behind an open port, a check soon tells whether it has booted."""
@@ -255,14 +267,16 @@ class WorkWatch:
         return self.is_at_work or self._age_s() < deadlines * spec.update.deadline
 
     def _told(self) -> tuple[object, ...]:
-        return self.is_at_work, self.shows_life, self._awaits_statement, self._wait, self._uses_data
+        work_ended = None if self.is_at_work else self._workload.notes.at_work_until
+        return work_ended, self.shows_life, self._awaits_statement, self._wait, self._uses_data
 
-    def _note_work(self, seconds: float) -> None:
+    def _note_work(self, seconds: float, limit: float = math.inf) -> None:
         self.worked_at = self._context.turns.now()
         notes = self._workload.notes
         if not notes.work_began:
             notes = replace(notes, work_began=notes.began, restarts_before_work=notes.restarts)
-        self._workload.note(replace(notes, at_work_until=max(round(self._wall() + seconds, 3), notes.at_work_until)))
+        until = min(round(self._wall() + seconds, 3), limit)
+        self._workload.note(replace(notes, at_work_until=max(until, notes.at_work_until)))
 
     def _limit_work(self, seconds: float) -> None:
         notes = self._workload.notes
