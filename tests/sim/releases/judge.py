@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import groupby
@@ -20,6 +21,8 @@ _FIRST_PAUSES_S = 1.0
 _LONGEST_PAUSE_S = 10.0
 #: The seconds that Argosy may take to notice that a time has passed, and to stop a container.
 _REACTION_S = 10.0
+#: The seconds after which the end of a migration can be told from a pause between two of its steps.
+_SILENCE_S = 25.0
 #: The last pages, all of which a site that serves has answered.
 _PAGES = 5
 
@@ -116,25 +119,29 @@ class Judge:
         project = self._project
         deadline_s = self._trial.deadline_s
         began = self._starts(WEB, NEW)[0].began
-        has_migrated = self._programs.database.is_migrated
-        migrated_at = self._programs.migrated_at if has_migrated else began
-        if project.migrates and not has_migrated:
-            migrated_at = self._trial.world.now if self._programs.database.migrator else began
+        counts_from = max(began, self._migration_over_at())
         deadlines = 3 if project.order is Order.START_FIRST else 1
         if project.afterwards is Afterwards.EXITS:
-            due = max(began, migrated_at) + self._exits_s(migrated_at)
+            due = counts_from + self._exits_s(has_exited_before=counts_from > began)
         elif project.migrator is Migrator.WEB:
-            due = max(began + deadlines * deadline_s, migrated_at + deadline_s)
+            due = max(began + deadlines * deadline_s, counts_from + deadline_s)
         else:
-            due = max(began, migrated_at) + deadlines * deadline_s
-        if project.worker is Worker.BUSY and (workers := self._starts(WORKER, NEW)):
-            due = max(due, workers[0].began + 3 * deadline_s)  # Its jobs look like a migration that updates rows.
+            due = counts_from + deadlines * deadline_s
+        jobs_began = min((worker.ready_at for worker in self._starts(WORKER, NEW)), default=math.inf)
+        if project.worker is Worker.BUSY and jobs_began < math.inf:
+            due = max(due, jobs_began + 3 * deadline_s)  # Its jobs look like a migration that updates rows.
         return due
 
-    def _exits_s(self, since: float) -> float:
+    def _migration_over_at(self) -> float:
+        """Return when it has become evident that nothing migrates, or 0 if nothing has."""
+        database = self._programs.database
+        if database.is_migrated:
+            return self._programs.migrated_at + _SILENCE_S
+        return self._trial.world.now if database.migrator is not None else 0.0
+
+    def _exits_s(self, has_exited_before: bool) -> float:
         """Return the seconds until the second exit if visitors wait for it, and otherwise until the fifth restart."""
         is_awaited = self._project.order is Order.STOP_FIRST and self._project.holder is not Holder.REPLICA
-        has_exited_before = self._starts(WEB, NEW)[0].ended < since
         return (2 if is_awaited else 6) * (BOOT_S + (_LONGEST_PAUSE_S if has_exited_before else _FIRST_PAUSES_S))
 
     def _needless_stops(self) -> Iterator[str]:
@@ -146,7 +153,7 @@ class Judge:
             return
         stopped_at = min(one.ended for one in self._old_webs)
         if project.order is Order.START_FIRST:
-            if stopped_at < min((one.ready_at for one in self._starts(WEB, NEW)), default=float("inf")):
+            if stopped_at < min((one.ready_at for one in self._starts(WEB, NEW)), default=math.inf):
                 yield "stop: the old web was stopped before a new one was up, although it answered"
         elif project.migrator is Migrator.JOB and stopped_at < self._programs.migrated_at:
             yield "stop: the old web was stopped during the job, although it answered"
