@@ -1,0 +1,28 @@
+"""What the answers of a database mean. ``tests/real/apps/test_database_probe.py`` runs the queries."""
+
+from __future__ import annotations
+
+from fleet.container._database_probe import History, read_marks
+
+
+def reports(*answers):
+    history = History()
+    return [history.note(read_marks(f"schema {schema}\nrows {rows}")) for schema, rows in answers]
+
+
+def test_one_written_row_may_be_a_heartbeat() -> None:
+    assert not any(report.rows for report in reports((1, 1), (1, 2), (1, 2), (1, 2)))
+    assert reports((1, 1), (1, 2), (1, 2), (1, 3))[-1].rows
+
+
+def test_a_changed_schema_is_reported_twice() -> None:
+    assert [report.schema for report in reports((1, 1), (2, 1), (2, 1), (2, 1))] == [False, True, True, False]
+
+
+def test_an_output_without_an_answer_is_no_fact() -> None:
+    assert read_marks("psql: error: the database system is starting up\n") is None
+
+
+def test_warnings_are_skipped_and_a_local_client_has_no_port() -> None:
+    marks = read_marks("mysql: Deprecated program name.\n\nschema\t7\nbusy\t40000\nbusy\tlocalhost\nbusy -1\n")
+    assert (marks.schema, marks.rows, marks.busy_ports) == ({"schema": "7"}, {}, (0, 40_000))
