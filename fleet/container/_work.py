@@ -64,6 +64,8 @@ class Look(NamedTuple):
     writes_steadily: bool = False
     #: It has awaited answers at both looks, or has exchanged more messages than a heartbeat does.
     queries_steadily: bool = False
+    #: The age in seconds of the oldest connection on which it does that.
+    session_s: float = 0.0
     #: It keeps exchanging messages with a database on one connection, at any pace.
     keeps_querying: bool = False
     #: It has lately connected to what may be a database, or sent something there.
@@ -84,7 +86,9 @@ def judge(look: Look, stage: Stage, changes: DataChanges | None) -> Verdict:
     if stage is Stage.STARTED:
         return Verdict.NO_WORK
     if stage is Stage.CLOSED and (look.queries_steadily or look.writes_steadily):
-        return Verdict.MIGRATION
+        # A migration that fails and is retried has a new connection for each attempt, and changes nothing.
+        changes_nothing = changes is not None and not (changes.schema or changes.rows or look.writes_steadily)
+        return Verdict.LOOK_ALIKE if changes_nothing and look.session_s < PAUSE_S else Verdict.MIGRATION
     if changes is None:
         may_change_rows = look.queries_steadily or (look.keeps_querying and stage is not Stage.READY)
     elif look.talks and changes.schema:
@@ -98,6 +102,7 @@ class _Connection(NamedTuple):
     """What is remembered of a connection from one look to the next."""
 
     exchange: Exchange
+    first_seen_at: float
     #: When the program was last seen to have sent something, and its peer.
     sent_at: float
     received_at: float = -math.inf
@@ -139,12 +144,14 @@ class Work:
             self._talked_at = now
         self._closed = activity.closed
         lasting = [(before[name], one) for name, one in self._connections.items() if name in before]
+        working = [later for earlier, later in lasting if _is_working(earlier, later)]
         statements = (now - one.awaited_since for _, one in lasting if one.awaited_since is not None)
         return Look(
             computes=self._note_processes(activity, elapsed_s),
             stirs=has_output or bool(lasting) or any(map(_LOG.search, activity.writes)),
             writes_steadily=self._note_writes(activity, elapsed_s),
-            queries_steadily=any(_is_working(earlier, later) for earlier, later in lasting),
+            queries_steadily=bool(working),
+            session_s=max((now - one.first_seen_at for one in working), default=0.0),
             keeps_querying=any(one.is_paced and one.sent_at == now for _, one in lasting),
             talks=now - self._talked_at < PAUSE_S,
             statement_s=max(statements, default=0.0),
@@ -180,13 +187,14 @@ def _followed(
     exchange = activity.exchanges.get(name, Exchange())
     is_awaiting = name in activity.awaiting and exchange.received > 0
     if known is None:
-        return _Connection(exchange, now, awaited_since=now if is_awaiting else None)
+        return _Connection(exchange, now, now, awaited_since=now if is_awaiting else None)
     is_database = name in activity.databases
     sent = exchange.sent - known.exchange.sent
     received = exchange.received - known.exchange.received
     sends_on = known.is_one_way or (known.awaited_since is not None and sent > 0)
     seen = _Connection(
         exchange,
+        first_seen_at=known.first_seen_at,
         sent_at=now if sent else known.sent_at,
         received_at=now if received else known.received_at,
         reports=known.reports + bool(received) if is_database and not sent else 0,

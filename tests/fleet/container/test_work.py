@@ -86,6 +86,25 @@ def test_only_work_on_data_counts_as_work(kind) -> None:
     assert {look.is_busy or look.stirs for look in looks(show)[3:]} == {kind not in NOTHING}
 
 
+def _attempt(number):
+    """Each client awaits a statement of some seconds, and ends."""
+    return connected(4, 3, True, f"attempt {number // 3}"), False
+
+
+def test_a_migration_that_keeps_being_retried_is_no_migration() -> None:
+    """So it gets three deadlines at most, as every look-alike does."""
+    assert verdicts(_attempt, Stage.CLOSED, QUIET) == {Verdict.NO_WORK, Verdict.LOOK_ALIKE}
+
+
+@pytest.mark.parametrize("changes", [ROWS, SCHEMA, None])
+def test_a_client_for_each_step_migrates_unless_the_database_says_that_nothing_changes(changes) -> None:
+    assert Verdict.MIGRATION in verdicts(_attempt, Stage.CLOSED, changes)
+
+
+def test_one_transaction_migrates_although_its_changes_do_not_show_yet() -> None:
+    assert verdicts(WORK["many quick statements"], Stage.CLOSED, QUIET) == {Verdict.MIGRATION}
+
+
 def test_only_one_and_the_same_statement_grows_old() -> None:
     assert looks(WORK["one long statement"])[-1].statement_s == 29 * LOOK_S
     assert max(look.statement_s for look in looks(WORK["statements of some seconds each"])) == LOOK_S
