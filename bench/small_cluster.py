@@ -25,7 +25,7 @@ from .traffic.sites import HOST, with_ingress
 from .usage import cpu_s
 
 #: The largest share of the previous release's CPU time that meets the goal.
-RATIO_MAX = 1.0
+RATIO_MAX = 2 / 3
 #: Two intervals of a health check with the default settings.
 IDLE_S = 60.0
 #: How often each version deploys a changed variable.
