@@ -111,7 +111,7 @@ def _describe_cost(interruptions: Sequence[Interruption]) -> str:
     held = [one for one in interruptions if one.waited_s >= _NOTICED_S or one.is_holding]
     wait = f"had to wait for up to {max(one.waited_s for one in held):.0f} s" if held else ""
     if _holding(held):
-        wait = "are still waiting"
+        wait = f"{wait} so far, and are still waiting"
     if refused:
         seconds = max(1.0, *(one.refused_s for one in refused))
         refusal = f"warning: visitors of {some([one.route for one in refused])} were refused for {seconds:.0f} s"

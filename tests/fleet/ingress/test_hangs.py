@@ -30,9 +30,11 @@ SITES = {
     "an ingress keeps falling silent": lambda now: {"m1": Load(now, now)} if now % 10 else {},
 }
 #: The same for sites that hang, most of which answer a request for a static file every ten seconds.
+#: By the rules of a release, the success of other requests changes nothing, however often it occurs.
 HANGING = {
     "pages wait": lambda now: {"m1": Load(now + now // 10, now // 10, waiting=now)},
     "pages fail": lambda now: {"m1": Load(now + now // 10, now + now // 10, errors=now)},
+    "one page a minute succeeds": lambda now: {"m1": Load(now, now, errors=now - now // 60)},
     "pages are given up": lambda now: {"m1": Load(now, now // 10)},
     "pages wait among many files": lambda now: {"m1": Load(51 * now + 2, 50 * now, waiting=now + 2)},
     "another ingress gets answers": lambda now: {"m1": Load(now, 0), "m2": Load(now, now)},

@@ -38,8 +38,10 @@ EXITS = 6
 IN_FLIGHT_S = 2.0
 #: The seconds by which a command may be wrong about an outage.
 REPORT_S = 5.0
-#: The seconds for which an overlap may make a site hang, and then those that its requests in flight get.
-HANG_S = 25.0 + 30.0
+#: The seconds for which an overlap may make a site hang.
+HANG_S = 25.0
+#: The seconds for which a stop then waits for the requests in flight, by docs/reference/restarts.md. New ones are held.
+FINISH_S = 30.0
 #: The number of lines at the end of a command's output that a person reads.
 LAST_LINES = 12
 
@@ -188,7 +190,12 @@ class Judge:
         trial = self._trial
         if self.outcome is not Outcome.FAILS or not trial.new_programs:
             return
-        if self._case.starts_first and not trial.losses and any(one.service is trial.subject for one in self._stopped):
+        stops = [one.ended for one in self._stopped if one.service is trial.subject]
+        if self._case.operation.name == "drained_release" and self._case.starts_first:
+            stops = [time for time in stops if time < trial.new_programs[-1].ended]  # Afterwards, the drain moves it.
+            if not stops:
+                return
+        if self._case.starts_first and not trial.losses and stops:
             yield Violation(Rule.RETURN, "the old instance is stopped, although its successor has never worked")
         first = trial.new_programs[0]
         others = (one for one in self._started if one.service is trial.subject and one not in trial.new_programs)
@@ -273,6 +280,8 @@ class Judge:
         allowed_s = max(UNNOTICED_S, starting_s + OVERHEAD_S * len({name for _, _, name in near}))
         if near and any(request.began - ELECTION_S < time < request.ended for time in trial.elections):
             allowed_s += ELECTION_S
+        if self._concession is Concession.HANGS and trial.new_programs:
+            allowed_s = max(allowed_s, trial.new_programs[0].began + HANG_S + FINISH_S - request.began)
         if self._concession is Concession.AWAITS_REBOOT:
             allowed_s += REBOOT_S + 2 * OVERHEAD_S
         return allowed_s if trial.site.has_route else allowed_s + CHECK_S  # A worker may wait for Docker's check.
@@ -319,14 +328,6 @@ class Judge:
         held = self._requests if self._concession is Concession.HANGS else seen  # They wait for those in flight.
         waited_s = max((min(one.sent_at or one.ended, trial.reported_at) - one.began for one in held), default=0.0)
         for pattern, seconds in ((r"refused for (\d+) s", refused_s), (r"wait for up to (\d+) s", waited_s)):
-            if "wait" in pattern and self._is_said_to_hold():
-                continue
             stated_s = max(map(int, re.findall(pattern, self._last_lines)), default=0)
             if abs(stated_s - seconds) > REPORT_S:
                 yield Violation(Rule.OUTAGE, f"'{pattern}' should have {seconds:.0f} s, not {stated_s}")
-
-    def _is_said_to_hold(self) -> bool:
-        """Return whether a failed command has rightly said that visitors still wait, and so has stated no length."""
-        at = self._trial.reported_at
-        is_holding = any(one.began <= at <= (one.sent_at or one.ended) + UNNOTICED_S for one in self._requests)
-        return bool(self._report.status) and is_holding and "are still waiting" in self._last_lines
