@@ -148,7 +148,12 @@ def going_on(advice: Advice) -> Iterator[None]:
         die(f"interrupted; {advice}", INTERRUPTED)
 
 
+def has_default_timeout() -> bool:
+    """Return whether the command line has no ``--timeout``, so that only a time without progress ends a wait."""
+    source = click.get_current_context().find_root().get_parameter_source("timeout")
+    return source is not click.core.ParameterSource.COMMANDLINE
+
+
 def deadline_of(session: ClientSession) -> float:
     """Return the monotonic time at which an explicit ``--timeout`` ends; it is infinite without one."""
-    source = click.get_current_context().find_root().get_parameter_source("timeout")
-    return time.monotonic() + session.timeout if source is click.core.ParameterSource.COMMANDLINE else float("inf")
+    return float("inf") if has_default_timeout() else time.monotonic() + session.timeout

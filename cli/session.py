@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from actors.operator.command import Command
 from kernel.errors import Exit, Failed, outcome_of
-from transport.client import Client, ClientTimeout, Credentials, UnansweredError, UnreachableError
+from transport.client import Client, ClientTimeout, Credentials, Inquiry, UnansweredError, UnreachableError
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.ssh_tunnel import Tunnel
@@ -402,7 +402,9 @@ class ClientSession:
 
 
 def _send(client: Client | LocalClient, command: Command, seconds: float) -> object:
-    """Send a command.  The time in which its host lists a repository does not count towards the timeout."""
+    """Send a command.  The timeout leaves out the time in which its host lists a repository, or awaits starts."""
+    if command.args.get("awaits_starts"):  # The host ends a wait without progress, so it only has to be alive.
+        return client.ask(command, seconds, inquiry=Inquiry(Command("version", {}), lambda answer: True))
     if command.verb not in _LISTING_VERBS:
         return client.ask(command, seconds)
     from .output.listing_progress import watching

@@ -454,14 +454,13 @@ def app_restart(
     from actors.operator.verbs.app_service import RESTART
 
     from ..apps._interruptions import stated
-    from ..following import Advice, going_on
+    from ..following import Advice, going_on, has_default_timeout
 
     warn_of_starts(session, app=name, services=services)
-    query = app_verbs.RESTART.query(name, within=session.timeout, no_block=no_block)
-    if stop_first:
-        query = RESTART.query(name, within=session.timeout, no_block=no_block, services=services, stop_first=True)
-    elif services:
-        query = RESTART.query(name, within=session.timeout, no_block=no_block, services=services)
+    is_patient = has_default_timeout()
+    query = app_verbs.RESTART.query(name, session.timeout, no_block, awaits_starts=is_patient)
+    if stop_first or services:
+        query = RESTART.query(name, session.timeout, no_block, services, stop_first, awaits_starts=is_patient)
     with stated(session, name, no_block), going_on(Advice(f"the restart of {name}", f"argosy app status {name}")):
         rows = session.fetch_reply(query, session.timeout + 5).plain
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))

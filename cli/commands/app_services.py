@@ -222,7 +222,10 @@ def app_start(session: ClientSession, name: str, services: tuple[str, ...], no_b
 
     Completed jobs are not run again.
     """
-    rows = session.fetch_reply(verbs.START.query(name, session.timeout, no_block, services), session.timeout + 5).plain
+    from ..following import has_default_timeout
+
+    query = verbs.START.query(name, session.timeout, no_block, services, awaits_starts=has_default_timeout())
+    rows = session.fetch_reply(query, session.timeout + 5).plain
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
 
 

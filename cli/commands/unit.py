@@ -149,7 +149,7 @@ class _ChangeVerb(Protocol):
 
     name: str
 
-    def __call__(self, *, units: list[str], within: float, no_block: bool) -> Command: ...
+    def __call__(self, *, units: list[str], within: float, no_block: bool, awaits_starts: bool) -> Command: ...
 
 
 def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
@@ -164,6 +164,7 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
 
 def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], no_block: bool) -> Answer:
     from ..files.shipping import ship_files
+    from ..following import has_default_timeout
     from ..units.files import read_files, with_builds
 
     named = resolve(units)
@@ -176,7 +177,10 @@ def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], n
         warn_of_outages(session, units=known)
     elif verb is not unit_verbs.START:
         warn_of_starts(session, units=known)
-    answer = session.call(verb(units=known, no_block=no_block, within=session.timeout), session.timeout + 5)
+    is_start = verb in (unit_verbs.START, unit_verbs.RESTART, unit_verbs.RESTART_ROLLING)
+    awaits_starts = is_start and has_default_timeout()
+    command = verb(units=known, no_block=no_block, within=session.timeout, awaits_starts=awaits_starts)
+    answer = session.call(command, session.timeout + 5)
     return Answer(answer, Table(answer, show.UNIT_COLUMNS))
 
 

@@ -23,6 +23,7 @@ class FakeClient:
 
     answers: dict[str, Any] = {}
     distance_s = 0.0
+    inquiry: Any = None
     asked: list[tuple[str, dict[str, Any]]] = []
 
     def __init__(self, endpoints: list[str], credentials: Any, is_ready: Any, tunnels: Any = None) -> None:
@@ -31,7 +32,8 @@ class FakeClient:
     def close(self) -> None:
         """It has no link."""
 
-    def ask(self, command: Any, timeout: float) -> Any:
+    def ask(self, command: Any, timeout: float, inquiry: Any = None) -> Any:
+        FakeClient.inquiry = inquiry
         FakeClient.asked.append((command.verb, command.args))
         answer = FakeClient.answers[command.verb]
         if isinstance(answer, Exception):
@@ -250,3 +252,11 @@ def test_an_optional_request_without_an_answer_ends_without_a_traceback(
 ) -> None:
     FakeClient.answers = defaultdict(lambda: error)
     assert _run(monkeypatch, "--endpoint", "127.0.0.1:1", "app", "backups", "shop") == status
+
+
+@pytest.mark.parametrize("awaits_starts", [True, False])
+def test_a_host_that_awaits_starts_only_has_to_be_alive(awaits_starts: bool) -> None:
+    FakeClient.answers["unit.restart"] = []
+    session.ClientSession(endpoint="127.0.0.1:1").try_ask("unit.restart", awaits_starts=awaits_starts)
+    inquiry = FakeClient.inquiry
+    assert (inquiry is not None and inquiry.message.verb == "version" and inquiry.is_at_work({})) is awaits_starts

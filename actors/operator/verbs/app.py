@@ -186,6 +186,12 @@ class WaitArguments(AppArguments, frozen=True):
     no_block: bool = False
 
 
+class RestartAllArguments(WaitArguments, frozen=True):
+    """``awaits_starts``: wait for longer than ``within``, for as long as the restart makes progress."""
+
+    awaits_starts: bool = False
+
+
 class RemoveArguments(WaitArguments, frozen=True):
     """``volumes``, ``secrets``: whether those of the application are deleted too."""
 
@@ -397,7 +403,7 @@ DEPLOY = Verb("app.deploy", DeployArguments).answering(AppPlan)
 ROLLBACK = Verb("app.rollback", RollbackArguments).answering(AppPlan)
 PLAN_DATA_ROLLBACK = Verb("app.plan-data-rollback", DataRollbackArguments).answering(DataRollback)
 DATA_ROLLBACK = Verb("app.data-rollback", DataRollbackArguments).answering(AppPlan)
-RESTART = Verb("app.restart", WaitArguments).answering(list[UnitRow])
+RESTART = Verb("app.restart", RestartAllArguments).answering(list[UnitRow])
 REMOVE = Verb("app.remove", RemoveArguments).answering(Removed)
 LIST = Verb("app.list", ListArguments).answering(list[AppRow])
 STATUS = Verb("app.status", StatusArguments).answering(AppStatus)

@@ -28,10 +28,20 @@ class ServicesArguments(WaitArguments, frozen=True):
     services: Texts = ()
 
 
+class StartArguments(ServicesArguments, frozen=True):
+    """``awaits_starts``: wait for longer than ``within``, for as long as the services make progress."""
+
+    awaits_starts: bool = False
+
+
 class RestartArguments(ServicesArguments, frozen=True):
-    """With ``stop_first``, no old container runs beside its successor."""
+    """With ``stop_first``, no old container runs beside its successor.
+
+    ``awaits_starts``: wait for longer than ``within``, for as long as the restart makes progress.
+    """
 
     stop_first: bool = False
+    awaits_starts: bool = False
 
 
 class StopArguments(ServicesArguments, frozen=True):
@@ -143,7 +153,7 @@ class Scaled(Struct):
 REPLICAS = Verb("app.replicas", ServiceArguments).answering(list[Replica])
 STOP = Verb("app.stop", StopArguments).answering(list[UnitRow])
 GRACE_HERE = Verb("host.stop-grace", GraceArguments)
-START = Verb("app.start", ServicesArguments).answering(list[UnitRow])
+START = Verb("app.start", StartArguments).answering(list[UnitRow])
 SCALE = Verb("app.scale", ScaleArguments).answering(Scaled)
 RUN = Verb("app.run", RunArguments).answering(OneOff)
 AWAIT_RUN = Verb("app.await-run", OneOffArguments).answering(Whereabouts)

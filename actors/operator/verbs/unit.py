@@ -26,11 +26,13 @@ class ChangeArguments(UnitsArguments, frozen=True):
     """``within``: seconds to wait until the units are in the desired state; ``no_block``: do not wait.
 
     ``report``: ``unit.destroy`` answers with :class:`Destroyed` instead of True.
+    ``awaits_starts``: a start or a restart waits for longer than ``within``, for as long as it makes progress.
     """
 
     within: float = 60.0
     no_block: bool = False
     report: bool = False
+    awaits_starts: bool = False
 
 
 class UnitPageArguments(PageArguments, frozen=True):

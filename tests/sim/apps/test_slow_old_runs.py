@@ -179,7 +179,7 @@ def test_a_drain_waits_for_the_old_container(site: Visited) -> None:
 @alone
 def test_a_restart_that_times_out_names_the_old_container(site: Visited) -> None:
     Job(site, begin(site), 90)
-    output = site.run(4, "restart", "web")
+    output = site.run(4, "restart", "web", "--timeout", "60")
     assert f"{UNIT}: {STOPPING}" in output and "--timeout" in output
 
 

@@ -140,7 +140,8 @@ class Site(Yard):
             answer = machine.host.control.ask(message, block=False)
             answer.on_done(lambda _: (answers.append(answer), self.world.call_later(0.01, wake)))
 
-        self.clock.wait(send, timeout or session.timeout)
+        # A real client keeps waiting for starts while the host answers its inquiries.
+        self.clock.wait(send, DAY_S if args.get("awaits_starts") else timeout or session.timeout)
         if not answers:
             raise ClientTimeout(f"{verb} got no answer")
         if isinstance(error := answers[0].error, ArgosyError):

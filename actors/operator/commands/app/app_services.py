@@ -17,7 +17,15 @@ from ..._state.app_services import parts_of
 from ...app_rights import check_confined
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ...verbs.app_service import GRACE_HERE, GraceArguments, Replica, ServiceArguments, ServicesArguments, StopArguments
+from ...verbs.app_service import (
+    GRACE_HERE,
+    GraceArguments,
+    Replica,
+    ServiceArguments,
+    ServicesArguments,
+    StartArguments,
+    StopArguments,
+)
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments
 from ..unit import units as unit_commands
@@ -94,12 +102,13 @@ async def set_grace_here(call: Call, args: GraceArguments) -> None:
     await call.ask(call.supervisor(args.unit), SetGrace(args.grace, args.within))
 
 
-async def start(call: Call, args: ServicesArguments) -> list[UnitRow]:
+async def start(call: Call, args: StartArguments) -> list[UnitRow]:
     """Start services and schedules, and the services that they depend on.  Completed jobs do not run again."""
     parts = await settled_parts(call, args.name)
     chosen = _chosen(parts, args)
     chosen |= needed_by(parts, chosen)
-    await start_parts(call, args.name, {part: parts[part] for part in sorted(chosen)}, args.within, args.no_block)
+    wanted = {part: parts[part] for part in sorted(chosen)}
+    await start_parts(call, args.name, wanted, args.within, args.no_block, args.awaits_starts)
     return await rows_in_turns(call, stored_units(call.fleet, args.name, sorted(chosen)))
 
 
@@ -115,7 +124,9 @@ def needed_by(parts: Mapping[str, Part], chosen: Collection[str]) -> set[str]:
     return found.difference(chosen)
 
 
-async def start_parts(call: Call, name: str, parts: Mapping[str, Part], within: float, no_block: bool = False) -> None:
+async def start_parts(
+    call: Call, name: str, parts: Mapping[str, Part], within: float, no_block: bool = False, awaits_starts: bool = False
+) -> None:
     """Start the units that are down, except for those that only a timer or another unit's end starts."""
     seen = unit_states(call.fleet).seen(name, (key for key, part in parts.items() if part.units or part.replicas == 0))
     down = [
@@ -125,7 +136,7 @@ async def start_parts(call: Call, name: str, parts: Mapping[str, Part], within: 
         if not one.is_foreign and (not one.is_up(unit) or (run.has_ended and not parts[part].is_job))
     ]
     if down:
-        await unit_commands.start(call, ChangeArguments(down, within, no_block))
+        await unit_commands.start(call, ChangeArguments(down, within, no_block, awaits_starts=awaits_starts))
 
 
 def may_run(fleet: FleetMirror, unit: str) -> bool:

@@ -60,11 +60,11 @@ from ...verbs.app import (
     ReleaseRow,
     RemoveArguments,
     Removed,
+    RestartAllArguments,
     ServiceRow,
     StatusArguments,
-    WaitArguments,
 )
-from ...verbs.app_service import RestartArguments, ServicesArguments
+from ...verbs.app_service import RestartArguments
 from ...verbs.logs import LogStream
 from ...verbs.rows import UnitRow
 from ...verbs.secret import SecretArguments
@@ -344,12 +344,13 @@ def _of_clone[Row: AppRow](fleet: FleetMirror, row: Row) -> Row:
 # -- restarting and removing -------------------------------------------------------------------------
 
 
-async def restart(call: Call, args: WaitArguments) -> list[UnitRow]:
+async def restart(call: Call, args: RestartAllArguments) -> list[UnitRow]:
     """Restart the services that are started, instance by instance; jobs are not run again."""
-    return await restart_services(call, ServicesArguments(args.name, args.within, args.no_block))
+    everything = RestartArguments(args.name, args.within, args.no_block, awaits_starts=args.awaits_starts)
+    return await restart_services(call, everything)
 
 
-async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]:
+async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
     """The same for some services."""
     fleet = call.fleet
     name = args.name
@@ -378,10 +379,10 @@ async def restart_services(call: Call, args: ServicesArguments) -> list[UnitRow]
     if others := [unit for unit in units if unit not in everywhere]:
         await restart_rolling(
             call,
-            ChangeArguments(others, args.within, args.no_block),
+            ChangeArguments(others, args.within, args.no_block, awaits_starts=args.awaits_starts),
             is_alone=True,
             application=name,
-            stops_first=isinstance(args, RestartArguments) and args.stop_first,
+            stops_first=args.stop_first,
         )
     return rows(fleet, units)
 

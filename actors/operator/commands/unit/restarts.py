@@ -26,6 +26,7 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, VersionArguments
+from ._starting import is_any_under_way
 from .explanations import in_short
 from .listings import rows_in_turns
 
@@ -56,9 +57,8 @@ async def restart_rolling(
     else:
         raise Failed("too many concurrent changes to the same units; nothing was changed")
     await fleet.catch_up(RESTARTS, revision)
-    if not args.no_block and not await call.until(lambda: _is_over(fleet, groups) or None, args.within):
-        if records := _records(fleet, groups):
-            raise ReplicaError(TIMED_OUT, await _why_not(call, records[0]))
+    if not args.no_block:
+        await _await_end(call, groups, args)
     return await rows_in_turns(call, (unit for units in groups.values() for unit in units if fleet.unit(unit)))
 
 
@@ -129,6 +129,18 @@ def _begin(
             commands.put(key, replace(record, is_alone=is_alone, starts_first=tuple(sorted(overlapping))).dump())
         )
     return guards, steps
+
+
+async def _await_end(call: Call, groups: dict[str, list[str]], args: ChangeArguments) -> None:
+    """Wait until the restarts have ended. The leader fails one whose unit misses its deadline."""
+    fleet = call.fleet
+    while not await call.until(lambda: _is_over(fleet, groups) or None, args.within):
+        records = _records(fleet, groups)
+        if not records:
+            return
+        restarted = [unit for record in records for unit in record.restarted]
+        if not (args.awaits_starts and args.within > 0 and is_any_under_way(fleet, restarted)):
+            raise ReplicaError(TIMED_OUT, await _why_not(call, records[0]))
 
 
 def _records(fleet: FleetMirror, groups: dict[str, list[str]]) -> list[RestartRecord]:

@@ -40,6 +40,7 @@ from ...troubles import volatile_paths
 from ...verbs import unit as unit_verbs
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, Destroyed, SubmitArguments, Submitted
+from ._starting import is_any_in_time
 from .explanations import in_short, start_hold
 from .listings import rows_in_turns
 
@@ -167,11 +168,23 @@ async def _set_desired(
 
     if args.no_block:
         left = await _wait_for(call, [], revision, is_done, args.within)
+    elif is_start and args.awaits_starts and args.within > 0:
+        left = await _await_starts(call, units, revision, args.within)
     else:
         left = await _wait_for(call, units, revision, is_done, args.within, is_start)
     if left is not None:
         raise ReplicaError(TIMED_OUT, "not done in time: " + "; ".join(await in_short(call, left[:EXPLAINED_MAX])))
     return await rows_in_turns(call, units)
+
+
+async def _await_starts(call: Call, units: list[str], revision: int, seconds: float) -> list[str] | None:
+    """Wait until units have started, and return those that have not once ``seconds`` have passed without progress."""
+    began = call.actor.now()
+    while left := await _wait_for(call, units, revision, _is_started, seconds, is_start=True):
+        if len(left) >= len(units) and not is_any_in_time(call.fleet, left[:EDIT_BATCH], call.actor.now() - began):
+            return left
+        units = left
+    return None
 
 
 async def _wait_for(
