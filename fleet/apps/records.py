@@ -373,6 +373,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     #: Since when it waits for such an obstacle to end, and the obstacle of each part.
     obstructed_since: float = 0.0
     obstacles: dict[str, str] = {}
+    #: The parts that are ready, while their routes answer only with server errors.
+    erring: tuple[str, ...] = ()
     #: The parts whose starts go on after their deadline.
     overdue: tuple[str, ...] = ()
     #: The new parts that have run without their port, each with the time when that has ended, or 0 if it has not.

@@ -45,6 +45,7 @@ from . import (
     _late_ports,
     _predecessors,
     _repairs,
+    _server_errors,
     _way_forward,
     failed_images,
     maintenance,
@@ -439,7 +440,9 @@ class _Turn(RollbackTurn):
                 self._advance(name)
         if self._edits or any(self._stage(name) is not Stage.DONE for name in waits) or self._awaits_ports():
             return self._step()
-        if self._awaits_replaced_runs() or self._awaits_repair():
+        erring = _server_errors.awaited(self._record, self._facts, self._excuses)
+        self._deployment = replace(self._deployment, erring=erring)
+        if erring or self._awaits_replaced_runs() or self._awaits_repair():
             return self._step()
         return self._go_live()
 

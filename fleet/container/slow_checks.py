@@ -1,7 +1,7 @@
 """Tells a health check that is only too slow from a program that hangs, and says what follows from each.  Pure.
 
 Compose sends visitors to an unhealthy container, so nobody has had a reason to tune a short timeout. See
-docs/decisions/releases.md#a-check-that-times-out-gets-more-time.
+docs/decisions/failover.md#the-last-instance-keeps-its-traffic.
 """
 
 from __future__ import annotations

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ._lapses import Lapse, Lapses
 from .response_times import BOUNDS_MS, ResponseTimes
 
 if TYPE_CHECKING:  # The command line loads this module.
@@ -131,6 +132,8 @@ class _Route:
     """Follows one route on one ingress. Its first load shows what was usual before the release."""
 
     def __init__(self, usual: Load) -> None:
+        #: Whether an instance has given a server error between the last two loads.
+        self.has_erred = False
         self._usual = usual
         self._seconds = HANG_S * LONG_POLL_FACTOR if usual.is_slow else HANG_S
         self._begin(usual)
@@ -154,6 +157,7 @@ class _Route:
 
     def note(self, load: Load, now: float) -> bool:
         """Take the next load, and return whether a visitor has been served since the previous one."""
+        self.has_erred = load.errors > self._last.errors
         if load.requests < self._last.requests:  # A reload, or the end of an instance, has reset the counters.
             self._begin(load)
             return False
@@ -206,6 +210,8 @@ class Visits(NamedTuple):
     is_hanging: bool = False
     #: The seconds for which nobody has been seen to be served.
     unserved_s: float = 0.0
+    #: The routes that have begun to answer only with server errors.
+    lapses: tuple[Lapse, ...] = ()
     #: The seconds for which the site has been followed.
     watched_s: float = 0.0
     #: The seconds for which a request may wait, or 0 if no ingress has a route.
@@ -220,6 +226,7 @@ class Site:
     """Follows the routes of an application from before its release starts anything."""
 
     def __init__(self, now: float) -> None:
+        self.lapses = Lapses(HANG_S)
         self._routes: dict[tuple[str, str], _Route] = {}
         self._suffering = 0
         self._unanswered = 0
@@ -228,11 +235,14 @@ class Site:
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
         """Take the loads, by ingress and route. An ingress that has not answered is no evidence."""
+        served = set()
         for key, load in loads.items():
             if key not in self._routes:
                 self._routes[key] = _Route(load)
             elif self._routes[key].note(load, now):
                 self._served_at = now
+                served.add(key[1])
+        self.lapses.note(served, (key[1] for key in loads if self._routes[key].has_erred), now)
         self._suffering = sum(self._routes[key].suffering() for key in loads)
         self._unanswered = sum(self._routes[key].unanswered() for key in loads)
 
@@ -242,6 +252,7 @@ class Site:
         return Visits(
             is_hanging=self._suffering >= REQUESTS_MIN,
             unserved_s=now - self._served_at,
+            lapses=self.lapses.found(now),
             watched_s=now - self._began,
             patience_s=max((route.patience_s for route in routes), default=0.0),
             unanswered=self._unanswered,

@@ -42,7 +42,7 @@ NetworkAlias={alias}
 Restart=always
 [X-Argosy]
 File=app,target=/app
-Update=order {order}, monitor 1s, deadline {deadline}s
+Update=order {order}, monitor {monitor}s, deadline {deadline}s
 {argosy}
 """
 _DATABASE = """
@@ -71,6 +71,8 @@ class Case:
     order: str = "stop-first"
     uses_unix_socket: bool = False
     check: str = "wget -qO- http://127.0.0.1:3000/"
+    check_timeout: str = "30s"
+    monitor: int = 1
     #: Another container uses the same volume and the same database.
     has_neighbor: bool = False
     has_volume: bool = True
@@ -150,7 +152,12 @@ def _web(project: Project, case: Case, version: str) -> str:
     if case.uses_unix_socket:
         container.append(f"Volume={project.site.folder}/sockets:{_SOCKETS}:ro")
     if case.check:
-        container += [f"HealthCmd={case.check}", "HealthInterval=3s", "HealthRetries=5"]
+        container += [
+            f"HealthCmd={case.check}",
+            "HealthInterval=3s",
+            "HealthRetries=5",
+            f"HealthTimeout={case.check_timeout}",
+        ]
     if not case.is_behind_proxy:
         container.append("ExposeHostPort=3000")
         routes.append(f"Route={project.name}.test,port=3000,tls=none")
@@ -181,6 +188,7 @@ def _program(case: Case, alias: str, steps: str, version: str = "old", container
         alias=alias,
         container=container,
         order=case.order,
+        monitor=case.monitor if version == "new" else 1,
         deadline=case.deadline if version == "new" else 300,
         argosy=argosy,
     )

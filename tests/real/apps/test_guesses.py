@@ -193,3 +193,28 @@ def test_a_service_that_its_proxy_cannot_reach_is_rolled_back(outcome) -> None:
 )
 def test_a_service_that_its_proxy_needs_is_rolled_back_if_it_opens_no_port(outcome) -> None:
     assert_rolled_back(outcome, "nothing listens at port 3000")
+
+
+@given(slow_check=Case(NODE, "", deadline=_LONG_S, check="sleep 3", check_timeout="1s", monitor=40, path="/"))
+def test_a_check_that_is_only_slow_fails_no_release_and_no_request(outcome) -> None:
+    """The engine calls the container unhealthy within its monitor time."""
+    assert_live(outcome)
+    assert not outcome.failed_requests
+
+
+@given(endless_check=Case(NODE, "", deadline=_LONG_S, check="test $$VERSION = old || sleep 999", check_timeout="1s"))
+def test_a_check_that_never_ends_fails_the_release_and_its_timeout_is_named(outcome) -> None:
+    assert_rolled_back(outcome, "raise HealthTimeout=")
+
+
+@given(server_errors=Case(NODE, "server_errors", check="", monitor=20, path="/"))
+def test_a_version_that_answers_only_with_server_errors_is_rolled_back(outcome) -> None:
+    assert_rolled_back(outcome, "only with server errors")
+
+
+@given(
+    errors_at_first=Case(NODE, "server_errors_at_first", deadline=_LONG_S, check="", monitor=10, path="/"),
+    crawler=Case(NODE, "broken_page", check="", monitor=10, path="/feed"),
+)
+def test_server_errors_during_a_start_or_of_one_new_page_fail_no_release(outcome) -> None:
+    assert_live(outcome)

@@ -56,6 +56,8 @@ class Program:
     is_held_up: Callable[[], bool] = lambda: False
     #: It accepts requests, but answers none while this is true.
     hangs: Callable[[], bool] = lambda: False
+    #: It answers with a server error while this is true.
+    errs: Callable[[], bool] = lambda: False
     fails_check: bool = False
     #: The seconds that its check takes, and those that it may take.
     check_takes_s: float = 0.0

@@ -7,9 +7,10 @@ import math
 import pytest
 
 from .cluster import HOME
+from .outcomes import DEADLINE_S
 from .programs import CHECK_S, RETRIES
 from .project import NEW, OLD
-from .sites import APP
+from .sites import APP, DATABASE
 from .test_choices import given, has_failed_a_request, release, trial, versions
 from .test_guesses import afflict, leave_port_undeclared
 from .visitors import Result
@@ -145,3 +146,67 @@ def test_a_person_may_return_to_a_version_that_never_listened(trial):
     release(trial).require_success()
     trial.command("app", "rollback", APP).require_success()
     assert versions(trial) == [OLD]
+
+
+def err_for(seconds):
+    def change(program):
+        program.errs = lambda: program.shim.workloads.world.now < program.began + seconds
+
+    return change
+
+
+def timed_release(trial):
+    began = trial.world.now
+    return release(trial), trial.world.now - began
+
+
+@given("release-readme-no_fault", "release-proxy-no_fault", "release-replicas-no_fault")
+def test_a_version_that_answers_only_with_server_errors_is_rolled_back(trial):
+    afflict(trial, err_for(math.inf))
+    report, seconds = timed_release(trial)
+    assert report.status and "web: shop.test has answered only with server errors" in report.output, report.output
+    assert "for an answer that is no server error" in report.output
+    assert DEADLINE_S < seconds < DEADLINE_S + 120 and set(versions(trial)) == {OLD}
+
+
+@given("release-readme-no_fault")
+def test_a_version_that_answers_with_errors_while_it_boots_goes_live_with_its_first_success(trial):
+    afflict(trial, err_for(60))
+    report, seconds = timed_release(trial)
+    assert report.status == 0 and 60 < seconds < 75, report.output
+
+
+@given("release-readme-no_fault")
+def test_errors_during_a_migration_do_not_count(trial):
+    def migrate(program):
+        program.errs = lambda: trial.world.now < program.began + 2 * DEADLINE_S
+        measure = program.measure
+        statement = frozenset({"pool"})
+        program.measure = lambda: measure()._replace(awaiting=statement) if program.errs() else measure()
+
+    afflict(trial, migrate)
+    report, seconds = timed_release(trial)
+    assert report.status == 0 and seconds > 2 * DEADLINE_S, report.output
+
+
+@given("release-readme-no_fault")
+@pytest.mark.parametrize("situation", ["a crawler at a broken page", "no visitors", "the old version fails too"])
+def test_errors_that_are_no_evidence_do_not_delay_a_release(trial, situation):
+    if situation == "the old version fails too":
+        err_for(math.inf)(trial.programs.running("web")[0])
+        trial.world.run(10)
+    else:
+        trial.visitors.path = "/feed" if "crawler" in situation else ""
+    afflict(trial, err_for(math.inf))
+    report, seconds = timed_release(trial)
+    assert report.status == 0 and seconds < 30, report.output
+
+
+@given("release-proxy-no_fault")
+def test_a_dependency_that_is_not_healthy_excuses_server_errors(trial):
+    def break_database(program):
+        err_for(math.inf)(program)
+        trial.programs.running(DATABASE)[0].fails_check = True
+
+    afflict(trial, break_database)
+    release(trial).require_success()

@@ -11,6 +11,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from fleet.ingress import request_log
 from fleet.ingress.proxy import HOLD_S, Done, RouteCounts, Server, Statistics, Traffic, Wanted
 from fleet.ingress.response_times import BOUNDS_MS, ResponseTimes
 from kernel.sim import World
@@ -37,6 +38,7 @@ class Request:
     began: float
     #: The seconds for which the programs work on it.
     work_s: float = STEP_S
+    path: str = "/"
     ended: float = 0.0
     result: Result = Result.OPEN
     why: str = ""
@@ -58,6 +60,7 @@ class Proxy(SimProxy):
     def __init__(self, programs: Programs, world: World) -> None:
         super().__init__()
         self.open: list[Request] = []
+        self.closed: list[Request] = []
         self.sent = Counter[str]()  # by instance, like the next two
         self.answered = Counter[str]()
         self.errors = Counter[str]()
@@ -103,6 +106,16 @@ class Proxy(SimProxy):
         held = dict.fromkeys(routes, sum(not request.instance for request in self.open))
         done(Statistics(dict.fromkeys(routes, counts), 0, 0, 0, times, open_requests, waiting, "", held), None)
 
+    def requests(self, search: request_log.Search, routes: tuple[str, ...], done: Done) -> None:
+        epoch = next(iter(self._world.machines.values())).wall() - self._world.now
+        statuses = ((one, 200 if one.result is Result.ANSWERED else 503) for one in self.closed)
+        found = [
+            request_log.Request(one.ended + epoch, "", "GET", HOST, one.path, HOST, status, 0, 0, "", "")
+            for one, status in statuses
+            if search.status in ("", f"{status // 100}xx")
+        ]
+        done(found[-search.limit :], None)
+
     def traffic(self, routes: tuple[str, ...], done: Done) -> None:
         counts = {one: Traffic(self.sent[one], self.answered[one]) for one in self.sent}
         done({(HOST, one): own.with_details(errors=self.errors[one]) for one, own in counts.items()}, None)
@@ -116,6 +129,8 @@ class Visitors:
         #: The seconds after which a program answers with an error if the next one hangs, as nginx does.
         self.timeout_s = math.inf
         self.work_s = STEP_S
+        #: What they ask for. Nobody comes while it is empty.
+        self.path = "/"
         self._open: list[Request] = []
         self._world = world
         self._programs = programs
@@ -126,7 +141,11 @@ class Visitors:
         self._visit()
 
     def _visit(self) -> None:
-        request = Request(self._world.now, self.work_s)
+        if self.path:
+            self._send(Request(self._world.now, self.work_s, self.path))
+        self._world.call_later(1.0, self._visit)
+
+    def _send(self, request: Request) -> None:
         if self._site.has_route:
             request.proxy = self._entrance
             request.proxy.open.append(request)
@@ -134,7 +153,6 @@ class Visitors:
         self._open.append(request)
         if not self._is_stepping:
             self._step()
-        self._world.call_later(1.0, self._visit)
 
     def _step(self) -> None:
         for request in list(self._open):
@@ -198,6 +216,8 @@ class Visitors:
                 self._end(request, Result.FAILED, "it gets no answer")
         elif ended is None and self._world.now < request.sent_at + request.work_s - STEP_S / 2:
             return
+        elif ended is None and any(program.errs() for program in request.way):
+            self._respond(request, Result.FAILED, "it gets a server error")
         elif ended is None and all(map(self._programs.write, request.way)):
             self._respond(request, Result.ANSWERED)
         elif request.proxy is None:
@@ -221,4 +241,5 @@ class Visitors:
         self._open.remove(request)
         if request.proxy is not None:
             request.proxy.open.remove(request)
+            request.proxy.closed.append(request)
             request.proxy.responses[1 if result is Result.ANSWERED else 4] += 1

@@ -71,6 +71,10 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
                 state = "starting"
                 detail = f"waiting up to {part.policy.deadline:g} s for its routed port to accept connections"
                 down = units
+            elif deployment.phase is Phase.ROLLING and unit in deployment.erring and not down:
+                state = "starting"
+                detail = f"waiting up to {part.policy.deadline:g} s for an answer that is no server error"
+                down = units
         down = [*down, *(run for run in closed if run not in down)]
         state = "unknown" if fleet.is_outdated else state
         cause = _cause(one, down) if state in ("failed", "degraded") else None

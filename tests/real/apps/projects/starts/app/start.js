@@ -66,6 +66,16 @@ const steps = {
   slow_answers() {
     answer = (path) => sleep(path === '/report' ? 25000 : 0, process.env.VERSION);
   },
+  server_errors() {
+    answer = () => Promise.reject();
+  },
+  server_errors_at_first() {
+    const end = Date.now() + 1000 * seconds;
+    answer = async () => (Date.now() < end ? Promise.reject() : process.env.VERSION);
+  },
+  broken_page() {
+    answer = async (path) => (path === '/feed' ? Promise.reject() : process.env.VERSION);
+  },
   poll_for_jobs() {
     forever(100, () => pool.query('select 1'));
   },
