@@ -17,6 +17,7 @@ from fleet.service import Service
 from fleet.service_types import Exit, Sub
 from fleet.unitfile.spec import UnitSpec
 from fleet.withdrawal import WITHDRAWING, WITHDRAWN
+from kernel.one_line import joined
 
 from ._database_watch import DatabaseWatch
 from ._trial import TrialWatch
@@ -107,8 +108,8 @@ class Status:
         self.set_problem(text, Cause.APPLICATION)
 
     def set_problem(self, text: str, cause: Cause) -> None:
-        """Set the problem with its cause; an empty text clears both."""
-        self._problem = text
+        """Set the problem, as one line, with its cause; an empty text clears both."""
+        self._problem = joined(text)
         self.cause = cause if text else None
 
     def enter(self, sub: Sub) -> None:
