@@ -73,8 +73,8 @@ def migrate(trial, migrator, holder="", seconds=5.0, blocks_pages=True):
 
 
 def release(trial, *options):
-    """Change every service but the database."""
-    for name in trial.project.services.keys() - {DATABASE}:
+    """Change every service but the database and nginx."""
+    for name in trial.project.services.keys() - {DATABASE, _PROXY.name}:
         trial.project.set_variable(name, "VERSION", NEW)
     return trial.deploy(*options)
 
@@ -86,7 +86,9 @@ def running(trial):
 def assert_runs(trial, version):
     """All instances of the project's services have this version, and the database has never been restarted."""
     names = (name for name in trial.project.services if name not in (DATABASE, "migrate"))
-    wanted = [(name, version) for name in names for _ in range(trial.project.replicas(name))]
+    wanted = [
+        (name, OLD if name == _PROXY.name else version) for name in names for _ in range(trial.project.replicas(name))
+    ]
     assert running(trial) == sorted([(DATABASE, OLD), *wanted]), trial.describe()
     assert set(trial.programs.running(DATABASE)) <= set(trial.old_programs) and not trial.programs.damage
 
@@ -102,6 +104,7 @@ def assert_runs(trial, version):
         pytest.param((_PROXY, replace(_SOLE_WEB, port=8000), _WORKER), "web", "worker", id="behind a proxy"),
         pytest.param((_PROXY, replace(_WEB, port=8000, keys=_STARTS_FIRST)), "web", "web", id="an overlap behind it"),
         pytest.param((_PROXY, replace(_REPLICAS, port=8000)), "web", "web", id="replicas behind it"),
+        pytest.param((replace(_PROXY, name="front"), replace(_REPLICAS, port=8000)), "web", "web", id="it changes too"),
     ],
 )
 def test_the_old_runs_stop_and_come_back_with_their_new_files(tmp_path, services, migrator, holder):
@@ -116,7 +119,7 @@ def test_the_old_runs_stop_and_come_back_with_their_new_files(tmp_path, services
         stopped_at = max(old.ended for old in trial.old_programs if old.service.name == holder)
         later = [request for request in trial.visitors.requests if request.began > stopped_at]
         if not trial.site.service("web").writes:  # Otherwise the site has been away for longer than a hold lasts.
-            assert later and not [request.why for request in later if request.result is Result.FAILED]
+            assert later and not any(request.result is Result.FAILED for request in later), trial.describe()
 
 
 def test_a_removed_service_stops_too(tmp_path):
@@ -173,7 +176,8 @@ def test_a_long_statement_beside_a_site_that_answers_stops_nothing(tmp_path):
 def test_what_the_migration_may_need_keeps_running(tmp_path):
     """All of these are changed, and wait for the job. Only ``api`` is in its ``depends_on``."""
     job = replace(_JOB, keys={"depends_on": {"api": {"condition": "service_started"}}})
-    servers = [Service("api", 7000), Service("pooler", 6432), Service("cache", 6379), Service("search", 7700)]
+    api = Service("api", 7000, writes=UPLOADS, keys=_SOLE_WEB.keys)  # It keeps data, so the job runs before its update.
+    servers = [api, Service("pooler", 6432), Service("cache", 6379), Service("search", 7700)]
     with site_of(tmp_path, _GATED_WEB, job, *servers, Service("admin", 9000)) as trial:
         trial.project.set_variable("migrate", "SEARCH_URL", "http://search:7700")
         trial.project.set_variable("migrate", "SITE_URL", "http://web")
