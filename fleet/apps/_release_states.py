@@ -122,8 +122,10 @@ def forbidden_transition(before: AppRecord, after: AppRecord) -> str:
         if now is not was and now not in STAGE_TRANSITIONS[new.phase].get(was, ()):
             return f"the stage {now} of {name} must not follow {was} in the phase {new.phase}"
         if new.phase is Phase.ROLLING and was in _WAITING and now not in _WAITING:
+            # A part that was stopped early does not wait for the end of a rollout.
+            running = (*_RUNNING, Stage.ROLLING) if name in after.releases[-1].hung else _RUNNING
             for first in new.waits.get(name, ()):
-                if _stage(old, first) not in _RUNNING and _stage(new, first) not in _RUNNING:
+                if _stage(old, first) not in running and _stage(new, first) not in running:
                     return f"{name} must not begin before {first} has started"
     return ""
 

@@ -505,8 +505,15 @@ class _Turn(RollbackTurn):
         return any(self._now - self._progress[name].since <= facts.new.parts[name].policy.deadline for name in parts)
 
     def _lets_start(self, first: str, name: str) -> bool:
-        """Return whether the part ``first`` has progressed far enough for the part ``name``, which waits for it."""
+        """Return whether the part ``first`` has progressed far enough for the part ``name``, which waits for it.
+
+        A part that was stopped early protects nobody by waiting for the end of a rollout. One new instance is enough.
+        """
         stage = self._stage(first)
+        if stage is Stage.ROLLING and name in self._release.hung:
+            seen = self._facts.seen[first]
+            goal = self._facts.new.parts[first].hash
+            return any(seen.is_up(unit) and run.state.version == goal for unit, run in seen.runs.items())
         return stage in (Stage.UP, Stage.DONE) or (stage is Stage.STARTED and self._may_overtake(name, first))
 
     def _may_overtake(self, name: str, first: str) -> bool:

@@ -246,7 +246,7 @@ class ReleaseRow(Struct):
     commit: Commit | None = None
     summary: tuple[str, ...] = ()  # its changes in the words of the project's files, unless it is older than 0.8.0
     cut_starts: tuple[str, ...] = ()  # the services whose new versions it has stopped while they were still starting
-    hung: tuple[str, ...] = ()  # the services whose old versions it has stopped early, because they answered nothing
+    hung: tuple[str, ...] = ()  # the services whose old versions it has stopped early, because it was blocked
     retried: str = ""  # the service whose old version did not come back, so that this release was put back
     due_jobs: tuple[str, ...] = ()  # the jobs that it has not run again, although its rollback has lost their work
 
