@@ -70,8 +70,8 @@ class WorkWatch:
         # It has awaited one statement for so long that it may be waiting for a lock.
         self._awaits_statement = False
         self._wait = _Wait()
-        # It has used a database or a volume, so the leader is asked for an insight.
-        self._uses_data = False
+        # When it was first seen to use a database or a volume, or 0. The leader then gives an insight.
+        self._uses_data_since = 0.0
         # When a look has last shown a migration beyond doubt, in seconds since 1970, or 0.
         self._migrated_at = 0.0
         # It grows when a watch begins and ends. The results of an earlier round are ignored.
@@ -94,7 +94,7 @@ class WorkWatch:
         if is_adopted and may_migrate(spec) and (notes.is_unproven or (is_ready and notes.at_work_until)):
             self.shows_life = not is_ready
             self._note_work(PAUSE_S if is_ready else spec.update.deadline)
-        self._uses_data = is_adopted and self.is_at_work
+        self._uses_data_since = notes.began if is_adopted and self.is_at_work else 0.0
         self._context.turns.start_task(self._watch(spec, start, self._round))
 
     def note_ready(self) -> None:
@@ -121,7 +121,7 @@ class WorkWatch:
     def shown(self, state: StateRecord) -> StateRecord:
         """Return a state with what is known about the work of its run."""
         until = self._workload.notes.at_work_until
-        if not (until or self._uses_data):
+        if not (until or self._uses_data_since):
             return state
         is_at_work = self.is_at_work and state.active in ("active", "activating")
         return replace(
@@ -131,7 +131,7 @@ class WorkWatch:
             awaits_statement=self._awaits_statement if is_at_work else None,
             peer_ports=self._wait.peer_ports,
             awaits_lock=self._wait.is_for_lock,
-            uses_data=self._uses_data,
+            uses_data_since=self._uses_data_since,
         )
 
     def _forget(self) -> None:
@@ -140,7 +140,7 @@ class WorkWatch:
         self.shows_life = False
         self._awaits_statement = False
         self._wait = _Wait()
-        self._uses_data = False
+        self._uses_data_since = 0.0
         self._migrated_at = 0.0
         self.accepting = ()
         self.busy_at = -math.inf
@@ -215,9 +215,7 @@ class WorkWatch:
         """Prolong the time for which the run is at work, if a look gives a reason, or shorten it."""
         notes = self._workload.notes
         insight = self._insight()
-        is_young = self._age_s() < SERVED_DEADLINES * spec.update.deadline
-        has_used_data = self._uses_data or look.talks or look.writes_steadily
-        self._uses_data = has_used_data and (is_young or self.is_at_work) and not databases.written(spec)
+        self._note_use_of_data(spec, look)
         stage = self._stage(spec, start, answers)
         verdict = judge(look, stage, insight.changes)
         if spec.type == "oneshot" and not insight.is_new:
@@ -235,6 +233,14 @@ class WorkWatch:
             self._settle()
             return
         self._awaits_statement = look.statement_s >= HANG_S
+
+    def _note_use_of_data(self, spec: UnitSpec, look: Look) -> None:
+        """Ask for an insight from the first use of data on, but not for ever if the run never becomes ready."""
+        is_young = self._age_s() < SERVED_DEADLINES * spec.update.deadline
+        if not (is_young or self.is_at_work) or databases.written(spec):
+            self._uses_data_since = 0.0
+        elif not self._uses_data_since and (look.talks or look.writes_steadily):
+            self._uses_data_since = round(self._wall(), 3)
 
     def _note_look_alike(self, spec: UnitSpec, seconds: float) -> None:
         """Count what may be a migration until its limit. If it outlasts that it was none, and has excused nobody."""
@@ -268,7 +274,7 @@ class WorkWatch:
 
     def _told(self) -> tuple[object, ...]:
         work_ended = None if self.is_at_work else self._workload.notes.at_work_until
-        return work_ended, self.shows_life, self._awaits_statement, self._wait, self._uses_data
+        return work_ended, self.shows_life, self._awaits_statement, self._wait, self._uses_data_since
 
     def _note_work(self, seconds: float, limit: float = math.inf) -> None:
         self.worked_at = self._context.turns.now()

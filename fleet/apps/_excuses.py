@@ -21,6 +21,8 @@ from .records import AppRecord, Contents
 
 #: The seconds that a machine needs to report that a new container migrates.
 _FIRST_EVIDENCE_S = 3 * LOOK_S
+#: The seconds after a container's first connection in which its database has told whether it changes anything.
+_FIRST_FACTS_S = 5 * LOOK_S
 
 
 class Excuses:
@@ -74,5 +76,7 @@ class Excuses:
         if progress is None or self._now - progress.since > CALM_S:
             return False
         runs = [run for run in self._seen[name].runs.values() if self._may_excuse(name, run) and not run.has_ended]
+        if any(self._now - run.uses_data_since < _FIRST_FACTS_S for run in runs):
+            return True
         begun = [run.entered for run in runs if run.state.version == self._parts[name].hash and run.entered]
         return bool(runs) and self._now - min(begun, default=self._now) < _FIRST_EVIDENCE_S

@@ -80,6 +80,8 @@ class Run:
     side: int = 0
     #: When it entered its present state, or 0 if it has not started. A repeated health check does not change this.
     entered: float = 0.0
+    #: When its start was first seen to use data, while that is watched, or 0.
+    uses_data_since: float = 0.0
     #: It has an unnamed volume or a written file, which its next container gets.
     has_loose_data: bool = False
     #: Its file or its image declares ports, and it has opened none.
@@ -288,6 +290,7 @@ def of_state(unit: str, wanted: UnitRecord, state: StateRecord | None) -> Run:
         awaits_lock=state.awaits_lock,
         side=state.side,
         entered=state.since,
+        uses_data_since=state.uses_data_since,
         has_only_closed_ports=state.open_ports == () and state.endpoint is not None and bool(state.endpoint.mappings),
         has_loose_data=state.has_unnamed_volumes or state.has_written_files,
         retries_s=_retries_time(unit, wanted) if is_troubled else 0.0,
@@ -331,7 +334,7 @@ def is_starved(unit: str, wanted: UnitRecord, state: StateRecord) -> bool:
 def _reason(state: StateRecord) -> str:
     """Describe a unit's state for a person, together with the most specific detail that its machine has reported."""
     if state.is_at_work and state.sub != "auto-restart":
-        return "its start is at work, and does not answer yet"
+        return "its start is at work, and does not answer yet" if state.is_unproven else "it is at work on data"
     is_starting_again = state.restarts > 0 and (state.active == "activating" or bool(state.starting))
     is_restarting = state.sub == "auto-restart" or is_starting_again
     obstacle = state.problem or state.pull_progress or ("" if is_starting_again else str(check_output(state)))

@@ -275,8 +275,8 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     is_at_work: bool = False  # it migrates, or may; see ``fleet/container/_work.py``
     #: When ``is_at_work`` has ended. It is 0 until then.
     work_ended: float = 0.0
-    #: It is being watched, and has used a database or a volume.
-    uses_data: bool = False
+    #: While it is watched: when it was first seen to use a database or a volume, or 0.
+    uses_data_since: float = 0.0
     #: Of a database, while its placement asks for that and it answers.
     data_changes: DataChanges | None = None
     #: It does something, although perhaps nothing useful.

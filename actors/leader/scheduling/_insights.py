@@ -21,7 +21,7 @@ from .view import View
 
 def concerned_by(view: View, unit: str, state: Item | None) -> list[str]:
     """Return the units whose placements may have to change with the new state of a unit."""
-    uses_data = state is not None and b'"uses_data"' in state.value
+    uses_data = state is not None and b'"uses_data_since"' in state.value
     spec = view.specs.get(unit) if uses_data or _has_insight(view, unit) else None
     if spec is None or not spec.application:
         return []
@@ -48,7 +48,7 @@ def insight_for(view: View, unit: str, machine: str) -> Insight | None:
 def _needs_insight(view: View, spec: UnitSpec, state: StateRecord) -> bool:
     """Return whether a run is watched closely. A ready one that has merely been moved or restarted is not."""
     is_wanted = state.run_id == view.units[spec.name.full].run_id and not spec.is_global
-    return state.uses_data and is_wanted and (state.is_unproven or _is_new(view, spec, state))
+    return state.uses_data_since > 0 and is_wanted and (state.is_unproven or _is_new(view, spec, state))
 
 
 def _is_new(view: View, spec: UnitSpec, state: StateRecord) -> bool:

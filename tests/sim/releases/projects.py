@@ -309,6 +309,9 @@ CASES: dict[str, Project] = {
     "rollback-cuts-workers-migration": Project.parse(
         "worker-statement-short-portless-unlocked-exit-polls-works-tolerant-stopfirst-pages"
     ),
+    "worker-backfills-beside-exits": Project.parse(
+        "worker-paced-brief-portless-unlocked-exit-polls-works-refuses-stopfirst-pages"
+    ),
     "worker-fails-release-during-migration": Project.parse(
         "web-statement-short-closed-unlocked-exit-polls-works-refuses-stopfirst-pages"
     ),
