@@ -212,7 +212,16 @@ OPERATIONS = (
         is_forward=True,
         subject=lambda site: None if site.has_written_file else _main(site),
         is_followed=False,  # Nobody follows the release, whose outage the drain cannot state.
-        conditions=("no_fault", "migrates"),
+        conditions=(
+            "no_fault",
+            "migrates",
+            "exits_at_once",
+            "exits_after_5s",
+            "awaits_lock",
+            "old_exits",
+            "leader_lost",
+            "database_restarts",
+        ),
     ),
     Operation("rollback", Novelty.VERSION, _typed("app", "rollback", APP), prepare=_deploy_both_versions),
     Operation("restart", Novelty.START, lambda trial: trial.command("app", "restart", APP, trial.subject.name)),
