@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from fleet.ingress.proxy import HOLD_S
+from runners.sim.processes import SimHandle
 
 from .project import NEW, OLD
 from .sites import APP, DATABASE, SITES, UPLOADS, Service, Site
@@ -154,6 +155,7 @@ def test_a_new_leader_brings_them_back(tmp_path):
         assert_runs(trial, NEW)
 
 
+@pytest.mark.thorough("The generated projects without visitors cover it, with a shorter deadline.")
 def test_without_visitors_it_waits_until_the_deadline(tmp_path):
     with site_of(tmp_path, _WEB, _WORKER) as trial:
         trial.visitors._visit = lambda: None
@@ -164,6 +166,7 @@ def test_without_visitors_it_waits_until_the_deadline(tmp_path):
         assert_runs(trial, NEW)
 
 
+@pytest.mark.thorough("The generated case of an index beside a site that answers runs before each merge.")
 def test_a_long_statement_beside_a_site_that_answers_stops_nothing(tmp_path):
     with site_of(tmp_path, _WEB, _WORKER) as trial:
         waiting = migrate(trial, "web", seconds=_DEADLINE_S + 60, blocks_pages=False)
@@ -185,3 +188,25 @@ def test_what_the_migration_may_need_keeps_running(tmp_path):
         release(trial, "--no-block").require_success()
         trial.world.run(70)
         assert running(trial) == sorted((service.name, OLD) for service in (_DB, *servers))
+
+
+def test_a_known_lock_is_freed_at_the_deadline_although_the_site_answers(tmp_path, monkeypatch):
+    """The job reaches its database through a tunnel, which only its connection shows."""
+
+    def answer_probe(handle, argv, done):
+        lines = "schema 1\nbusy 40000\nlocked 40000" if trial.programs.running("worker") else "schema 1"
+        handle._owner.machine.later(0.2, lambda: done(lines))
+
+    def connect_to_tunnel(program):
+        measure = program.measure
+        program.measure = lambda: measure()._replace(peer_ports=frozenset({7000}))
+
+    with site_of(tmp_path, _GATED_WEB, _WORKER, _JOB, Service("tunnel", 7000)) as trial:
+        monkeypatch.setattr(SimHandle, "read_inside", answer_probe)
+        trial.programs.observers.append(connect_to_tunnel)
+        migrate(trial, "migrate", "worker", seconds=1000, blocks_pages=False)
+        release(trial, "--no-block").require_success()
+        trial.world.run(_DEADLINE_S - 10)
+        assert all(old.is_alive for old in trial.old_programs)
+        trial.world.run(40)
+        assert running(trial) == [(DATABASE, OLD), ("tunnel", OLD)], trial.describe()
