@@ -74,8 +74,8 @@ def test_an_idle_pool_ends_at_the_deadline(outcome) -> None:
     assert outcome.output.index("SIGNING_KEY is not set") < outcome.output.index("rolled back"), outcome.output
 
 
-@given(log_server=Case(PYTHON, "log_lines"), heartbeat=Case(NODE, "heartbeat"))
-def test_a_log_server_and_a_heartbeat_owe_no_answer(outcome) -> None:
+@given(log_server=Case(PYTHON, "log_lines"))
+def test_a_log_server_owes_no_answer(outcome) -> None:
     assert_ended_by_deadline(outcome)
 
 
@@ -94,9 +94,15 @@ def test_a_migration_beside_another_port_is_work(outcome) -> None:
     assert_live(outcome)
 
 
-@given(tcp_keep_alives=Case(PYTHON, "keep_alives"), unix_keep_alives=Case(PYTHON, "keep_alives", uses_unix_socket=True))
-def test_keep_alives_are_no_work(outcome) -> None:
-    assert_ended_by_deadline(outcome)
+@given(
+    heartbeat=Case(NODE, "heartbeat"),
+    tcp_keep_alives=Case(PYTHON, "keep_alives"),
+    unix_keep_alives=Case(PYTHON, "keep_alives", uses_unix_socket=True),
+    retry_loop=Case(NODE, "retries"),
+)
+def test_slow_queries_that_look_like_a_paced_migration_are_given_up(outcome) -> None:
+    """This database is another application's, and is not asked. The deadline and the check both count at the limit."""
+    assert_rolled_back(outcome, "health")
 
 
 @given(sqlite=Case(PYTHON, "sqlite"), short_lived_children=Case(NODE, "conversion"))
@@ -129,11 +135,6 @@ def test_the_statements_and_writes_of_another_container_are_no_work(outcome) -> 
 )
 def test_signs_of_life_outlast_a_failing_check(outcome) -> None:
     assert_live(outcome)
-
-
-@given(retry_loop=Case(NODE, "retries"))
-def test_a_retry_loop_ends_at_the_deadline(outcome) -> None:
-    assert_ended_by_deadline(outcome)
 
 
 @given(silence=Case(NODE, "hang", deadline=_LONG_S))
