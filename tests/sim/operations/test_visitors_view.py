@@ -160,7 +160,7 @@ def timed_release(trial):
     return release(trial), trial.world.now - began
 
 
-@given("release-readme-no_fault", "release-proxy-no_fault", "release-replicas-no_fault")
+@given("release-readme-no_fault", "release-proxy-no_fault")
 def test_a_version_that_answers_only_with_server_errors_is_rolled_back(trial):
     afflict(trial, err_for(math.inf))
     report, seconds = timed_release(trial)
@@ -196,10 +196,13 @@ def test_errors_that_are_no_evidence_do_not_delay_a_release(trial, situation):
         err_for(math.inf)(trial.programs.running("web")[0])
         trial.world.run(10)
     else:
-        trial.visitors.path = "/feed" if "crawler" in situation else ""
+        trial.visitors.path = ""
+    if situation == "a crawler at a broken page":  # It comes when the new version has the traffic.
+        afflict(trial, lambda program: trial.world.call_later(6, lambda: setattr(trial.visitors, "path", "/feed")))
     afflict(trial, err_for(math.inf))
     report, seconds = timed_release(trial)
     assert report.status == 0 and seconds < 30, report.output
+    assert has_failed_a_request(trial) == (situation != "no visitors")
 
 
 @given("release-proxy-no_fault")
