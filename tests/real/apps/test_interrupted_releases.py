@@ -103,7 +103,7 @@ def test_a_migration_on_a_machine_of_the_previous_version_is_freed_from_its_lock
     assert project.machines() == {"web": "h2"}
     connect = partial(clients.connect, site.client.process, site[1].address, "lock.test")
     with clients.Steady(connect, 8, pause_s=0.5):
-        assert "answered nothing" in project.deploy()
+        assert "kept waiting for its database" in project.deploy()
     project.run(0, "remove")
 
 

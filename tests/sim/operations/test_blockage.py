@@ -155,7 +155,6 @@ def test_a_new_leader_brings_them_back(tmp_path):
         assert_runs(trial, NEW)
 
 
-@pytest.mark.thorough("The generated projects without visitors cover it, with a shorter deadline.")
 def test_without_visitors_it_waits_until_the_deadline(tmp_path):
     with site_of(tmp_path, _WEB, _WORKER) as trial:
         trial.visitors._visit = lambda: None
@@ -166,7 +165,6 @@ def test_without_visitors_it_waits_until_the_deadline(tmp_path):
         assert_runs(trial, NEW)
 
 
-@pytest.mark.thorough("The generated case of an index beside a site that answers runs before each merge.")
 def test_a_long_statement_beside_a_site_that_answers_stops_nothing(tmp_path):
     with site_of(tmp_path, _WEB, _WORKER) as trial:
         waiting = migrate(trial, "web", seconds=_DEADLINE_S + 60, blocks_pages=False)

@@ -127,7 +127,7 @@ def test_slow_requests_do_not_stop_the_old_version_unless_the_new_one_awaits_a_s
     afflict(trial, boot_slowly)
     trial.visitors.work_s = 25.0
     report = release(trial)
-    assert report.status == 0 and "answered nothing" not in report.output and not has_failed_a_request(trial)
+    assert report.status == 0 and "stopped the old" not in report.output and not has_failed_a_request(trial)
 
 
 @given("release-readme-migrates")
