@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Mapping
+from functools import cache
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -63,6 +64,7 @@ class Comeback:
         self._seen = seen
         self._now = now
         self._describe = describe
+        self._calm_since = cache(self._find_calm)  # A service may have thousands of units.
         #: The services that worked before the release, and that it was to replace, by their old names.
         replaces = record.deployment.replaces
         self._worked = {predecessor(name, failed, live) or name: served for name, served in replaces.items()}
@@ -98,9 +100,7 @@ class Comeback:
 
     def of_unit(self, name: str, unit: str, reason: str) -> Relapse:
         """Return the relapse of a part's unit."""
-        runs = self._seen[name].runs.values()
-        is_own = not any(run.state.cause in _OF_THE_CLUSTER for run in runs if not run.state.well)
-        is_due_to_release = name in self._worked and is_own and self._calm_since(name) < math.inf
+        is_due_to_release = name in self._worked and self._calm_since(name) < math.inf and not self._is_let_down(name)
         return Relapse(name, self._describe(unit, reason), is_due_to_release, self._worked.get(name) == Served())
 
     def site_verdicts(self, visits: Visits) -> Iterator[Relapse | None]:
@@ -114,7 +114,13 @@ class Comeback:
         if repair is Repair.OPEN:
             yield None
         elif repair is not Repair.DONE:
-            yield Relapse("", SITE_IS_DOWN, repair is Repair.FAILED and not visits.was_down and calm < math.inf)
+            is_explained = visits.was_down or calm == math.inf or any(map(self._is_let_down, self._parts))
+            yield Relapse("", SITE_IS_DOWN, repair is Repair.FAILED and not is_explained)
+
+    def _is_let_down(self, name: str) -> bool:
+        """Return whether the cluster keeps a service from working, as when its machine is lost."""
+        runs = () if self._parts[name].is_job else self._seen[name].runs.values()
+        return any(run.state.cause in _OF_THE_CLUSTER for run in runs if not run.state.well)
 
     def _old_runs(self) -> Iterator[tuple[str, str, Run]]:
         """Yield the part, name and state of each watched unit that is to run with its old file."""
@@ -148,7 +154,7 @@ class Comeback:
         calm = self._calm_since(name)
         return self._now - (max(self.since, calm) if calm < math.inf else self.since)
 
-    def _calm_since(self, name: str) -> float:
+    def _find_calm(self, name: str) -> float:
         """Return from when a part's failures are its own: its dependencies are ready, and the databases, too."""
         needed = set(reachable(name, lambda other: self._parts[other].after))
         if not self._is_database(name):  # Many files do not declare that dependency.
