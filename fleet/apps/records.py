@@ -368,6 +368,8 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     starts_first: tuple[str, ...] = ()
     #: The parts that replace a working service, each with what visitors got from that.
     replaces: dict[str, Served] = {}
+    #: The old services that were not healthy when it began to change them.  Hosts before 0.12.0 drop it.
+    ailing: tuple[str, ...] = ()
     #: A person has ordered it although a service may be unable to start again.
     is_forced: bool = False
     #: Since when it waits for such an obstacle to end, and the obstacle of each part.

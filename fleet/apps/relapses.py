@@ -66,8 +66,9 @@ class Comeback:
         self._describe = describe
         self._calm_since = cache(self._find_calm)  # A service may have thousands of units.
         #: The services that worked before the release, and that it was to replace, by their old names.
-        replaces = record.deployment.replaces
-        self._worked = {predecessor(name, failed, live) or name: served for name, served in replaces.items()}
+        replaces = record.deployment.replaces.items()
+        former = ((predecessor(name, failed, live) or name, served) for name, served in replaces)
+        self._worked = {name: served for name, served in former if name not in record.deployment.ailing}
         #: When the rollback last changed something. A run that it has never touched may be broken by the data, too.
         self.since = max((one.since for one in self._progress.values()), default=self._began)
 
@@ -168,6 +169,12 @@ class Comeback:
     def _is_database(self, name: str) -> bool:
         part = self._parts[name]
         return part.has_image and bool(databases.written(instance_spec(name, part.content)))
+
+
+def ailing_services(live: Contents, seen: Mapping[str, Seen]) -> tuple[str, ...]:
+    """The services that get requests although none of their units is healthy.  No release is to blame for those."""
+    down = (name for name in live.parts if not any(map(seen[name].is_up, seen[name].runs)))
+    return tuple(name for name in down if any(run.state.gets_requests for run in seen[name].runs.values()))
 
 
 def is_open(record: AppRecord) -> bool:

@@ -50,6 +50,7 @@ from . import (
     failed_images,
     maintenance,
     readiness,
+    relapses,
     release_backups,
     replicas,
     wording,
@@ -231,7 +232,8 @@ class _Turn(RollbackTurn):
             return self._await_snapshots()
         if self._deployment.restores:
             return self._restore_data()
-        self._deployment = replace(self._deployment, phase=Phase.ROLLING)
+        ailing = relapses.ailing_services(facts.old, facts.seen)
+        self._deployment = replace(self._deployment, phase=Phase.ROLLING, ailing=ailing)
         return self._roll()
 
     def _is_obstructed(self) -> bool:
