@@ -32,6 +32,11 @@ def slow_down(program):
     program.check_takes_s = 8.0
 
 
+def send_visitors_away(trial):
+    """Let only the ports decide. The simulated proxy calls the old port for each request, and would fail them all."""
+    trial.visitors.path = ""
+
+
 def is_served_without_delay(trial):
     return not has_failed_a_request(trial) and max(request.waited_s for request in trial.visitors.requests) < 1
 
@@ -121,6 +126,7 @@ def test_a_service_that_heals_is_replaced_when_its_checks_time_out(trial):
 @given("release-unexposed-no_fault", "release-proxy-no_fault")
 @pytest.mark.parametrize("port", [0, 7001], ids=["deaf", "moved"])
 def test_a_service_that_a_route_needs_may_move_its_port_but_not_give_it_up(trial, port):
+    send_visitors_away(trial)
     leave_port_undeclared(trial)
     trial.project.set_variable("web", "PORT", port)
     report = release(trial)
@@ -130,6 +136,7 @@ def test_a_service_that_a_route_needs_may_move_its_port_but_not_give_it_up(trial
 
 @given("release-unexposed-no_fault")
 def test_a_service_that_no_route_needs_may_give_up_its_port(trial):
+    send_visitors_away(trial)
     trial.project.services["nginx"]["x-argosy"] = {"serves_without": ["web"]}
     trial.deploy().require_success()
     trial.project.set_variable("web", "PORT", 0)
@@ -138,6 +145,7 @@ def test_a_service_that_no_route_needs_may_give_up_its_port(trial):
 
 @given("release-unexposed-no_fault")
 def test_a_person_may_return_to_a_version_that_never_listened(trial):
+    send_visitors_away(trial)
     trial.command("app", "stop", APP, "web").require_success()
     trial.project.set_variable("web", "PORT", 0)
     trial.deploy().require_success()
