@@ -82,7 +82,10 @@ class Comeback:
             if run.state.well:
                 continue
             has_kept_running = 0 < run.entered < self._began
-            if self._keeps_exiting(name, run) or (has_kept_running and min(quiet_s, self._waited_s(name)) >= WATCH_S):
+            rollout = self._seen[name].active  # It may have turned back by itself, and checks the old run anew.
+            returned_s = self._now - rollout.changed.get(unit, self._now) if rollout is not None else math.inf
+            waited_s = min(quiet_s, returned_s, self._waited_s(name))
+            if self._keeps_exiting(name, run) or (has_kept_running and waited_s >= WATCH_S):
                 yield self.of_unit(name, unit, run.state.reason)
 
     def verdicts(self) -> Iterator[Relapse | None]:

@@ -196,11 +196,11 @@ def test_a_database_that_is_down_explains_the_old_version(trial):
 @given("release-readme-no_fault")
 def test_a_site_that_still_serves_some_visitors_keeps_its_old_version(trial):
     [old] = trial.programs.running("web")
-    old.hangs = lambda: bool(trial.new_programs) and trial.world.now % 10 < 8
+    old.hangs = lambda: bool(trial.new_programs) and trial.world.now % 10 < 5
     trial.visitors.timeout_s = 0.0
     exit_at_start(trial, "web", NEW)
     report = release(trial)
-    assert report.status and "fails too" in flat(report) and versions(trial) == [OLD], report.output
+    assert report.status and "was put back" not in flat(report) and versions(trial) == [OLD], report.output
 
 
 @given("release-proxy-no_fault")

@@ -25,7 +25,7 @@ from fleet.apps.records import (
     Release,
     release_key,
 )
-from fleet.apps.relapses import SITE_IS_DOWN
+from fleet.apps.relapses import is_site_down
 from fleet.apps.release_history import trimmed
 from fleet.apps.remembered import REMEMBERED, REMEMBERED_MAX
 from fleet.backups import tasks
@@ -321,9 +321,9 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
         if newest.relapse and not is_stopped:
             event = "was rolled back" if newest.failure else "went live"
             detail += f"; it has been failing since release {newest.number} {event}"
-    elif newest.relapse == SITE_IS_DOWN:
+    elif is_site_down(record):
         state = "degraded"
-        detail = SITE_IS_DOWN
+        detail = newest.relapse
     else:
         state = "running" if record.window is None else "maintenance"
     if record.window is not None and state != "maintenance":
