@@ -107,7 +107,8 @@ class RollbackTurn(Turn):
         if self._deployment.second_try is None:
             return None
         self._amend_release(replace(self._release, due_jobs=self._due_after_going_forward()))
-        return Step(_way_forward.begun(self._step().record, relapse, self._facts.old, self._facts.new))
+        record = replace(self._record, deployment=self._deployment)
+        return Step(_way_forward.begun(record, relapse, self._facts.old, self._facts.new))
 
     def _note_job(self, name: str) -> None:
         """If a part is a job that has been started, record what has become of that run."""
