@@ -73,6 +73,8 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     was_ready: bool = False
     #: Until when such a start counts as being at work, in seconds since 1970. It outlasts restarts, too.
     at_work_until: float = 0.0
+    #: The same for work that is probably a worker's jobs.
+    may_backfill_until: float = 0.0
     #: When the first container that has worked on data began, and the restarts before it.
     work_began: float = 0.0
     restarts_before_work: int = 0

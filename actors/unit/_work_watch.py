@@ -82,11 +82,15 @@ class WorkWatch:
         """Whether the run has lately worked on data, perhaps before its container was restarted."""
         return self._wall() < self._workload.notes.at_work_until
 
+    @property
+    def _may_backfill(self) -> bool:
+        return self._spec is not None and self._wall() < self._workload.notes.may_backfill_until
+
     def begin(self, spec: UnitSpec, start: Start, is_ready: bool, is_adopted: bool) -> None:
         """Watch a container. One that an earlier host process has watched may have been at work until just now."""
         self._forget()
         notes = self._workload.notes
-        is_long_idle = not notes.at_work_until and self._age_s() > _BOOT_S
+        is_long_idle = not (notes.at_work_until or notes.may_backfill_until) and self._age_s() > _BOOT_S
         if notes.is_settled or (is_ready and is_long_idle):
             return
         self._spec = spec
@@ -94,7 +98,9 @@ class WorkWatch:
         if is_adopted and may_migrate(spec) and (notes.is_unproven or (is_ready and notes.at_work_until)):
             self.shows_life = not is_ready
             self._note_work(PAUSE_S if is_ready else spec.update.deadline)
-        self._uses_data_since = notes.began if is_adopted and self.is_at_work else 0.0
+        if is_adopted and notes.may_backfill_until:
+            self._note_jobs(spec)
+        self._uses_data_since = notes.began if is_adopted and (self.is_at_work or self._may_backfill) else 0.0
         self._context.turns.start_task(self._watch(spec, start, self._round))
 
     def note_ready(self) -> None:
@@ -128,6 +134,7 @@ class WorkWatch:
             state,
             is_at_work=is_at_work,
             work_ended=0.0 if self.is_at_work else until,
+            may_backfill=self._may_backfill,
             awaits_statement=self._awaits_statement if is_at_work else None,
             peer_ports=self._wait.peer_ports,
             awaits_lock=self._wait.is_for_lock,
@@ -189,7 +196,7 @@ class WorkWatch:
                 self._settle()
             if told != (told := self._told()):
                 self._on_change()
-            if activity is None and not (self.is_at_work or self.shows_life):
+            if activity is None and not (self.is_at_work or self._may_backfill or self.shows_life):
                 return
 
     def _wait_of(self, activity: Activity | None) -> _Wait:
@@ -217,7 +224,7 @@ class WorkWatch:
         insight = self._insight()
         self._note_use_of_data(spec, look)
         stage = self._stage(spec, start, answers)
-        verdict = judge(look, stage, insight.changes)
+        verdict = judge(look, stage, insight)
         if spec.type == "oneshot" and not insight.is_new:
             verdict = Verdict.NO_WORK  # It runs by a timer, or by hand.
         if notes.work_began and notes.restarts >= notes.restarts_before_work + LOOP_RESTARTS:
@@ -229,6 +236,8 @@ class WorkWatch:
             self._migrated_at = round(self._wall(), 3)
         elif verdict is Verdict.LOOK_ALIKE:
             self._note_look_alike(spec, seconds)
+        elif verdict is Verdict.JOBS:
+            self._note_jobs(spec)
         elif self._has_proven_itself(start) and not look.statement_s:
             self._settle()
             return
@@ -245,11 +254,20 @@ class WorkWatch:
     def _note_look_alike(self, spec: UnitSpec, seconds: float) -> None:
         """Count what may be a migration until its limit. If it outlasts that it was none, and has excused nobody."""
         notes = self._workload.notes
-        limit = (notes.work_began or notes.began) + SERVED_DEADLINES * spec.update.deadline
+        limit = self._end_of_doubt(spec)
         if self._wall() < limit:
             self._note_work(seconds, limit)
         elif notes.at_work_until == limit:
             self._workload.note(replace(notes, at_work_until=self._migrated_at))
+
+    def _note_jobs(self, spec: UnitSpec) -> None:
+        until = min(round(self._wall() + PAUSE_S, 3), self._end_of_doubt(spec))
+        self._workload.note(replace(self._workload.notes, may_backfill_until=until))
+
+    def _end_of_doubt(self, spec: UnitSpec) -> float:
+        """Return the time from which only a certain migration counts."""
+        notes = self._workload.notes
+        return (notes.work_began or notes.began) + SERVED_DEADLINES * spec.update.deadline
 
     def _allowance_s(self, spec: UnitSpec, answers: bool) -> float:
         """Return the seconds for which work counts. Behind an open port, a check soon tells whether it has booted."""
@@ -261,7 +279,7 @@ class WorkWatch:
 
     def _is_over(self, spec: UnitSpec) -> bool:
         """Return whether the work of a ready run has ended or has never begun, or a job is none of a release."""
-        if self._spec is None or self.is_at_work:
+        if self._spec is None or self.is_at_work or self._may_backfill:
             return False
         if spec.type == "oneshot":
             return self._age_s() > _BOOT_S and not self._insight().is_new
@@ -274,7 +292,14 @@ class WorkWatch:
 
     def _told(self) -> tuple[object, ...]:
         work_ended = None if self.is_at_work else self._workload.notes.at_work_until
-        return work_ended, self.shows_life, self._awaits_statement, self._wait, self._uses_data_since
+        return (
+            work_ended,
+            self._may_backfill,
+            self.shows_life,
+            self._awaits_statement,
+            self._wait,
+            self._uses_data_since,
+        )
 
     def _note_work(self, seconds: float, limit: float = math.inf) -> None:
         self.worked_at = self._context.turns.now()

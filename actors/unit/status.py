@@ -144,8 +144,7 @@ class Status:
         if service is not None and self._volume_data.is_absent(service.spec, self.has_unnamed_volumes):
             state = replace(state, has_empty_volumes=True)
         insight = self.assigned.insight if self.assigned is not None else None
-        is_probed = insight is not None and insight.is_probed
-        state = self._database.shown(state, service.spec if service is not None and is_probed else None)
+        state = self._database.shown(state, service, is_probed=insight is not None and insight.is_probed)
         if self.naming.name:
             state = replace(state, host_name=self.naming.name, missed_host_name=self.naming.missed)
         if service is not None and self._slowness() is not Slowness.NONE:

@@ -135,17 +135,38 @@ def awaits_lock(client_ports: Collection[int], changes: DataChanges) -> bool:
 
 
 class History:
-    """Compares each probe of a database with the previous one."""
+    """Compares each probe of a database with the previous one.
+
+    It outlasts a series of probes, because a migration may change the schema before anybody asks for the next series.
+    """
 
     def __init__(self) -> None:
         self._marks: Marks | None = None
+        self._schema_changed_at = 0.0
+        self._is_interrupted = False
         self._row_changes: deque[bool] = deque(maxlen=_PROBES_KEPT)
         self._schema_changes: deque[bool] = deque(maxlen=2)  # A change must be reported for a whole look at a start.
 
-    def note(self, marks: Marks) -> DataChanges:
-        """Take the result of a probe, and return what is changing."""
-        before = self._marks or marks
+    def begin_series(self) -> DataChanges | None:
+        """Forget what was changing. Return what is known without a probe, or None if none has ever been answered."""
+        self._is_interrupted = True
+        self._row_changes.clear()
+        self._schema_changes.clear()
+        return DataChanges(schema_changed_at=self._schema_changed_at) if self._marks is not None else None
+
+    def note(self, marks: Marks, now: float) -> DataChanges:
+        """Take the result of a probe, and return what is changing. The first schema may have changed just now."""
+        if self._marks is None or marks.schema != self._marks.schema:
+            self._schema_changed_at = now
+        before = marks if self._marks is None or self._is_interrupted else self._marks
         self._marks = marks
+        self._is_interrupted = False
         self._schema_changes.append(marks.schema != before.schema)
         self._row_changes.append(marks.rows != before.rows)
-        return DataChanges(any(self._schema_changes), sum(self._row_changes) > 1, marks.busy_ports, marks.locked_ports)
+        return DataChanges(
+            schema=any(self._schema_changes),
+            rows=sum(self._row_changes) > 1,
+            busy_ports=marks.busy_ports,
+            locked_ports=marks.locked_ports,
+            schema_changed_at=self._schema_changed_at,
+        )

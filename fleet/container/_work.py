@@ -14,7 +14,7 @@ from collections.abc import Collection
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ..records.units import DataChanges
+from ..records.units import Insight
 from ..workloads import Activity, Exchange
 
 #: The seconds between two looks at a new container.
@@ -50,7 +50,9 @@ class Verdict(Enum):
     """What a look means."""
 
     NO_WORK = auto()
-    #: A migration looks like this, but so do a worker's jobs.
+    #: A ready run changes data, and its release has left the schema alone. That is rarely a backfill.
+    JOBS = auto()
+    #: A backfill looks like this, but so do a worker's jobs after a migration.
     LOOK_ALIKE = auto()
     MIGRATION = auto()
 
@@ -79,8 +81,9 @@ class Look(NamedTuple):
         return self.computes or self.writes_steadily or self.queries_steadily
 
 
-def judge(look: Look, stage: Stage, changes: DataChanges | None) -> Verdict:
-    """Decide whether a run migrates. ``changes`` is what its application's databases say, if they can be asked."""
+def judge(look: Look, stage: Stage, insight: Insight) -> Verdict:
+    """Decide whether a run migrates, from a look at it and from what its application's databases say."""
+    changes = insight.changes
     if look.statement_s >= _LONG_STATEMENT_S:
         return Verdict.MIGRATION
     if stage is Stage.STARTED:
@@ -89,13 +92,23 @@ def judge(look: Look, stage: Stage, changes: DataChanges | None) -> Verdict:
         # A migration that fails and is retried has a new connection for each attempt, and changes nothing.
         changes_nothing = changes is not None and not (changes.schema or changes.rows or look.writes_steadily)
         return Verdict.LOOK_ALIKE if changes_nothing and look.session_s < PAUSE_S else Verdict.MIGRATION
-    if changes is None:
-        may_change_rows = look.queries_steadily or (look.keeps_querying and stage is not Stage.READY)
-    elif look.talks and changes.schema:
+    if changes is not None and changes.schema and look.talks:
         return Verdict.MIGRATION
-    else:
-        may_change_rows = look.talks and changes.rows
-    return Verdict.LOOK_ALIKE if may_change_rows or look.writes_steadily or look.statement_s else Verdict.NO_WORK
+    if look.statement_s:
+        return Verdict.LOOK_ALIKE
+    if not (look.writes_steadily or _may_change_rows(look, stage, insight)):
+        return Verdict.NO_WORK
+    is_schema_unchanged = changes is not None and not insight.has_new_schema
+    return Verdict.JOBS if stage is Stage.READY and is_schema_unchanged else Verdict.LOOK_ALIKE
+
+
+def _may_change_rows(look: Look, stage: Stage, insight: Insight) -> bool:
+    """The database does not say whose rows change, and a refused login looks like a new client for each step."""
+    if insight.changes is None:
+        return look.queries_steadily or (look.keeps_querying and stage is not Stage.READY)
+    if stage is Stage.READY or insight.has_new_schema:
+        return insight.changes.rows and look.talks
+    return insight.changes.rows and (look.queries_steadily or look.keeps_querying)
 
 
 class _Connection(NamedTuple):

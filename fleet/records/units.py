@@ -57,6 +57,8 @@ class DataChanges(Record, frozen=True, omit_defaults=True):
     busy_ports: tuple[int, ...] = ()
     #: The same for the clients whose statements are waiting for a lock.
     locked_ports: tuple[int, ...] = ()
+    #: When a probe has last found a schema that it did not know, in seconds since 1970. Only a state has this.
+    schema_changed_at: float = 0.0
 
 
 class Insight(Record, frozen=True, omit_defaults=True):
@@ -66,6 +68,8 @@ class Insight(Record, frozen=True, omit_defaults=True):
     is_new: bool = False
     #: What changes in its application's databases, if they can be asked.
     changes: DataChanges | None = None
+    #: Their schema has changed, or may have, since the release of this run began.
+    has_new_schema: bool = False
     #: This unit is such a database, and its machine has to ask it.
     is_probed: bool = False
 
@@ -275,6 +279,8 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     is_at_work: bool = False  # it migrates, or may; see ``fleet/container/_work.py``
     #: When ``is_at_work`` has ended. It is 0 until then.
     work_ended: float = 0.0
+    #: It does what are probably its ordinary jobs, but may be a backfill. Moves wait for that, and releases do not.
+    may_backfill: bool = False
     #: While it is watched: when it was first seen to use a database or a volume, or 0.
     uses_data_since: float = 0.0
     #: Of a database, while its placement asks for that and it answers.
@@ -290,6 +296,11 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     is_complete: bool = False
     #: Its movable and unnamed volumes are known to hold no data. Only a unit whose failover depends on that says so.
     has_empty_volumes: bool = False
+
+    @property
+    def may_lose_work(self) -> bool:
+        """Whether a stop of the run, or of its database, may cut off a migration or a backfill."""
+        return self.is_at_work or self.may_backfill
 
     @property
     def gets_requests(self) -> bool:

@@ -62,9 +62,7 @@ GUARANTEES = {
         "real/apps/test_whole_site.py::test_no_request_fails_in_a_release_of_any_service"
     ),
     "a migration is not cut off": "real/apps/test_whole_site.py::test_a_migration_is_not_cut_off_by_the_health_check",
-    "a broken start ends at its deadline": (
-        "real/apps/test_guesses.py::test_a_log_server_and_a_heartbeat_owe_no_answer[heartbeat]"
-    ),
+    "a broken start ends at its deadline": ("real/apps/test_guesses.py::test_a_log_server_owes_no_answer[log_server]"),
     "soaked versions are installed with the machine's own settings": (
         "real/updates/test_apt.py::test_soaked_versions_are_installed_from_a_source_that_has_moved_on[own origins]"
     ),

@@ -42,7 +42,13 @@ def insight_for(view: View, unit: str, machine: str) -> Insight | None:
     state = view.states(unit).get(machine)
     if state is None or not _needs_insight(view, spec, state):
         return None
-    return Insight(is_new=_is_new(view, spec, state), changes=_changes(view, spec))
+    reports = _reports(view, spec)
+    release_began = _release_began(view, spec, state)
+    return Insight(
+        is_new=_is_new(view, spec, state),
+        changes=_combined(reports),
+        has_new_schema=any(report.schema_changed_at >= release_began for report in reports),
+    )
 
 
 def _needs_insight(view: View, spec: UnitSpec, state: StateRecord) -> bool:
@@ -69,10 +75,20 @@ def _is_new(view: View, spec: UnitSpec, state: StateRecord) -> bool:
     return name in release.changes and not release.failure and state.since <= release.ended
 
 
-def _changes(view: View, spec: UnitSpec) -> DataChanges | None:
-    """Combine the reports of an application's databases. None means that none can be asked, or has answered yet."""
+def _release_began(view: View, spec: UnitSpec, state: StateRecord) -> float:
+    """Return when the release began under which a run has started. Its rollback may have begun since."""
+    item = view.kept(APPS, spec.application)
+    releases = AppRecord.load(item.value).releases if item is not None else ()
+    return max((release.began for release in releases if release.began <= state.since), default=0.0)
+
+
+def _reports(view: View, spec: UnitSpec) -> list[DataChanges]:
     states = (state for other in _members(view, spec) for state in view.states(other.name.full).values())
-    reports = [state.data_changes for state in states if state.data_changes is not None]
+    return [state.data_changes for state in states if state.data_changes is not None]
+
+
+def _combined(reports: list[DataChanges]) -> DataChanges | None:
+    """Combine the reports of an application's databases. None means that none can be asked, or has answered yet."""
     if not reports:
         return None
     return DataChanges(

@@ -21,10 +21,10 @@ def starts_at_work(view: View, units: Iterable[str], machine: str) -> set[str]:
         spec = view.specs.get(unit)
         if spec is None:
             continue
-        if spec.application and (state := view.states(unit).get(machine)) is not None and state.is_at_work:
+        if spec.application and (state := view.states(unit).get(machine)) is not None and state.may_lose_work:
             found.add(unit)
         for other in _possible_users(view, spec):
-            if any(state.is_at_work for state in view.states(other).values()) and may_need(view.specs[other], spec):
+            if any(state.may_lose_work for state in view.states(other).values()) and may_need(view.specs[other], spec):
                 found.add(other)
     return found
 

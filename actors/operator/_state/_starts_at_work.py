@@ -33,7 +33,7 @@ async def starts_at_work(call: Call, units: Iterable[str], machine: str = "") ->
     found = []
     for application, specs in stopping.items():
         for unit in units_of_application(fleet, application):
-            places = [place for place, state in fleet.states_of(unit).items() if state.is_at_work]
+            places = [place for place, state in fleet.states_of(unit).items() if state.may_lose_work]
             start = known.spec(unit) if places and unit in known else None
             is_stopped = unit in specs and (not machine or machine in places)
             if start is not None and (is_stopped or any(may_need(start, other) for other in specs.values())):

@@ -1,13 +1,30 @@
-"""What the answers of a database mean. ``tests/real/apps/test_database_probe.py`` runs the queries."""
+"""What the answers of a database mean. ``tests/real/containers/test_database_probe.py`` runs the queries."""
 
 from __future__ import annotations
 
 from fleet.container._database_probe import History, read_marks
+from fleet.records.units import DataChanges
+
+
+def marks(schema, rows):
+    return read_marks(f"schema {schema}\nrows {rows}")
 
 
 def reports(*answers):
     history = History()
-    return [history.note(read_marks(f"schema {schema}\nrows {rows}")) for schema, rows in answers]
+    return [history.note(marks(*answer), now) for now, answer in enumerate(answers, start=1)]
+
+
+def test_an_unknown_schema_may_just_have_changed() -> None:
+    assert History().begin_series() is None
+    assert [report.schema_changed_at for report in reports((1, 1), (1, 2), (2, 2), (2, 3))] == [1, 1, 3, 3]
+
+
+def test_a_change_between_two_series_is_dated_but_is_not_under_way() -> None:
+    history = History()
+    history.note(marks(1, 1), 10)
+    assert history.begin_series() == DataChanges(schema_changed_at=10)
+    assert history.note(marks(2, 2), 500) == DataChanges(schema_changed_at=500)
 
 
 def test_one_written_row_may_be_a_heartbeat() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleet.container._work import LOOK_S, Stage, Verdict, Work, judge
-from fleet.records.units import DataChanges
+from fleet.records.units import DataChanges, Insight
 from fleet.workloads import Activity, Exchange
 
 IDLE = Activity({1: 0.0})
@@ -74,9 +74,10 @@ def looks(show, busy_ports=None):
     return [work.note(*show(number), number * LOOK_S, busy_ports) for number in range(1, 31)]
 
 
-def verdicts(show, stage, changes=None):
+def verdicts(show, stage, changes=None, has_new_schema=True):
     """Return what the looks mean once a start has been watched for some time."""
-    return {judge(look, stage, changes) for look in looks(show, changes.busy_ports if changes else None)[10:]}
+    insight = Insight(changes=changes, has_new_schema=has_new_schema and changes is not None)
+    return {judge(look, stage, insight) for look in looks(show, changes.busy_ports if changes else None)[10:]}
 
 
 @pytest.mark.parametrize("kind", WORK | LIFE | NOTHING)
@@ -122,6 +123,18 @@ def test_the_database_tells_polling_from_a_migration(pace, stage) -> None:
     assert verdicts(POLLS[pace], stage, QUIET) == {Verdict.NO_WORK}
     assert verdicts(POLLS[pace], stage, ROWS) == {Verdict.LOOK_ALIKE}
     assert verdicts(POLLS[pace], stage, SCHEMA) == {Verdict.MIGRATION}
+
+
+@pytest.mark.parametrize("show", [*POLLS.values(), WORK["many writes to one file"]])
+def test_without_a_new_schema_a_ready_run_does_its_jobs(show) -> None:
+    assert verdicts(show, Stage.READY, ROWS, has_new_schema=False) == {Verdict.JOBS}
+
+
+@pytest.mark.parametrize("stage", [Stage.CLOSED, Stage.UNREADY])
+def test_without_a_new_schema_only_a_lasting_connection_backfills(stage) -> None:
+    refused_login = POLLS["with a client for each step"]
+    assert verdicts(refused_login, stage, ROWS, has_new_schema=False) == {Verdict.NO_WORK}
+    assert verdicts(POLLS["each second"], stage, ROWS, has_new_schema=False) == {Verdict.LOOK_ALIKE}
 
 
 @pytest.mark.parametrize("stage", Stage)

@@ -1,4 +1,4 @@
-"""Small applications in Node and Python that share one PostgreSQL, and whose second versions start in various ways.
+"""Small applications in Node and Python that mostly share one PostgreSQL, and whose second versions start in various ways.
 
 They consist of unit files, because a Compose file cannot shorten the deadline.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from contextlib import closing
 from dataclasses import dataclass
+from pathlib import Path
 from typing import NamedTuple
 
 from ...waiting import wait_until
@@ -49,8 +50,7 @@ _DATABASE = """
 [Container]
 Image=postgres:15
 Environment=POSTGRES_PASSWORD=correct-horse
-Network=shared.network
-NetworkAlias=db
+{place}
 Volume={sockets}:/var/run/postgresql
 HealthCmd=pg_isready -h 127.0.0.1
 HealthInterval=5s
@@ -58,6 +58,9 @@ HealthStartPeriod=5m
 [X-Argosy]
 Update=monitor 1s
 """
+_OWN_PLACE = """Network=own.network
+NetworkAlias=own-db
+Volume=rows.volume:/var/lib/postgresql/data"""
 
 
 @dataclass(frozen=True)
@@ -70,6 +73,8 @@ class Case:
     deadline: int = DEADLINE_S
     order: str = "stop-first"
     uses_unix_socket: bool = False
+    #: Its database belongs to its application, so Argosy asks that what changes.
+    has_own_database: bool = False
     check: str = "wget -qO- http://127.0.0.1:3000/"
     check_timeout: str = "30s"
     monitor: int = 1
@@ -96,12 +101,10 @@ class Outcome(NamedTuple):
 def deploy_servers(site: Site) -> None:
     """Start PostgreSQL and a log server."""
     stock_images.load(site[1].engine(), NODE, PYTHON, stock_images.POSTGRES)
-    sockets = site.folder / "sockets"
-    sockets.mkdir()
-    sockets.chmod(0o777)
     project = Project(site, "starts", "servers")
     logs = _program(Case(NODE, ""), "logs", "log_server")
-    _write(project, _NETWORKS | {"db.container": _DATABASE.format(sockets=sockets), "logs.container": logs})
+    database = _database(site.folder / "sockets", "Network=shared.network\nNetworkAlias=db")
+    _write(project, _NETWORKS | {"db.container": database, "logs.container": logs})
     project.deploy()
 
 
@@ -109,6 +112,9 @@ def deploy_old(site: Site, name: str, case: Case) -> Project:
     """Deploy the first version of an application, and put the second one into its folder."""
     project = Project(site, "starts", name)
     _write(project, _NETWORKS | {"data.volume": "[Volume]\n"} | _others(name, case))
+    if case.has_own_database:
+        database = _database(_sockets(project, case), _OWN_PLACE)
+        _write(project, {"db.container": database, "rows.volume": "[Volume]\n"})
     _write(project, {"web.container": _web(project, case, "old")})
     project.deploy()
     _write(project, {"web.container": _web(project, case, "new")})
@@ -146,11 +152,21 @@ def _containers(project: Project) -> set[str]:
     return {container["Id"] for container in found}
 
 
+def _sockets(project: Project, case: Case) -> Path:
+    return project.site.folder / (f"sockets-{project.name}" if case.has_own_database else "sockets")
+
+
+def _database(sockets: Path, place: str) -> str:
+    sockets.mkdir()
+    sockets.chmod(0o777)
+    return _DATABASE.format(sockets=sockets, place=place)
+
+
 def _web(project: Project, case: Case, version: str) -> str:
     container = ["Volume=data.volume:/data"] if case.has_volume else []
     routes = []
     if case.uses_unix_socket:
-        container.append(f"Volume={project.site.folder}/sockets:{_SOCKETS}:ro")
+        container.append(f"Volume={_sockets(project, case)}:{_SOCKETS}:ro")
     if case.check:
         container += [
             f"HealthCmd={case.check}",
@@ -179,12 +195,13 @@ def _others(name: str, case: Case) -> dict[str, str]:
 
 
 def _program(case: Case, alias: str, steps: str, version: str = "old", container: str = "", argosy: str = "") -> str:
+    host = "own-db" if case.has_own_database else "db"
     return _PROGRAM.format(
         image=case.image.name,
         command=f"{_COMMANDS[case.image.name]} {steps}",
         version=version,
         seconds=_STEP_S,
-        host=_SOCKETS if case.uses_unix_socket else "db",
+        host=_SOCKETS if case.uses_unix_socket else host,
         alias=alias,
         container=container,
         order=case.order,

@@ -95,14 +95,19 @@ def test_a_migration_beside_another_port_is_work(outcome) -> None:
 
 
 @given(
-    heartbeat=Case(NODE, "heartbeat"),
-    tcp_keep_alives=Case(PYTHON, "keep_alives"),
-    unix_keep_alives=Case(PYTHON, "keep_alives", uses_unix_socket=True),
-    retry_loop=Case(NODE, "retries"),
+    heartbeat=Case(NODE, "heartbeat", has_own_database=True),
+    tcp_keep_alives=Case(PYTHON, "keep_alives", has_own_database=True),
+    unix_keep_alives=Case(PYTHON, "keep_alives", has_own_database=True, uses_unix_socket=True),
 )
-def test_slow_queries_that_look_like_a_paced_migration_are_given_up(outcome) -> None:
-    """This database is another application's, and is not asked. The deadline and the check both count at the limit."""
-    assert_rolled_back(outcome, "health")
+def test_slow_queries_that_change_nothing_are_no_work(outcome) -> None:
+    """Only the database tells them from a paced migration. With one that is not asked, they get three deadlines."""
+    assert_ended_by_deadline(outcome)
+
+
+@given(retry_loop=Case(NODE, "retries"))
+def test_a_retry_loop_ends_at_the_deadline(outcome) -> None:
+    """The pool drops its connection after each error, so the sockets alone tell this from a migration."""
+    assert_ended_by_deadline(outcome)
 
 
 @given(sqlite=Case(PYTHON, "sqlite"), short_lived_children=Case(NODE, "conversion"))

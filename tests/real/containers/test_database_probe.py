@@ -81,8 +81,9 @@ _KINDS = {
         {"MARIADB_ROOT_PASSWORD_FILE": "/password"},
         ["mariadb", "-h127.0.0.1", "-ushop", "shop", "-e"],
         "lock table posts write; select sleep(3600)",
-        "create table big select seq from seq_1_to_300000; "
-        "alter table big add digest char(64) as (sha2(repeat('x', 200000 + seq % 2), 256)) stored, algorithm = copy",
+        # MariaDB reports only between batches of rows. These are cheap, so that a busy machine misses no report.
+        "create table big engine = MyISAM select seq from seq_1_to_6000000; "
+        "alter table big add digest char(64) as (sha2(repeat('x', 10000 + seq % 2), 256)) stored, algorithm = copy",
     ),
 }
 

@@ -128,8 +128,8 @@ class Judge:
         else:
             due = counts_from + deadlines * deadline_s
         jobs_began = min((worker.ready_at for worker in self._starts(WORKER, NEW)), default=math.inf)
-        if project.worker is Worker.BUSY and jobs_began < math.inf:
-            due = max(due, jobs_began + 3 * deadline_s)  # Its jobs look like a migration that updates rows.
+        if project.migrates and project.worker is Worker.BUSY and jobs_began < math.inf:
+            due = max(due, jobs_began + 3 * deadline_s)  # After a change of the schema, jobs look like a backfill.
         return due
 
     def _migration_over_at(self) -> float:

@@ -324,6 +324,9 @@ CASES: dict[str, Project] = {
     "broken-beside-busy-worker": Project.parse(
         "nobody-none-none-portless-unlocked-carryon-busy-retries-tolerant-stopfirst-pages"
     ),
+    "exits-beside-busy-worker": Project.parse(
+        "nobody-none-none-portless-unlocked-carryon-busy-exits-tolerant-stopfirst-pages"
+    ),
     "index-beside-answering-site": Project.parse(
         "web-index-long-closed-unlocked-carryon-polls-works-tolerant-startfirst-static"
     ),
