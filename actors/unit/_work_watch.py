@@ -1,7 +1,7 @@
 """Watches a new container or job, and keeps the times of what it shows.
 
-``fleet/container/_work.py`` says what a look means. Work counts for some more time, because a program pauses between
-its steps and has yet to boot afterwards. A sign of life counts for as long as the container's check takes to fail.
+``fleet/container/_work.py`` says what a look means, and ``fleet/deploy/_work_times.py`` for how long it counts: a
+program pauses between its steps, and has yet to boot afterwards. A sign of life counts until the check would fail.
 Neither counts in a clone, whose start is watched only to tell a wrong port from a slow start.
 """
 
@@ -16,7 +16,8 @@ from msgspec.structs import replace
 from fleet.container._database_probe import awaits_lock
 from fleet.container._start_checks import may_migrate
 from fleet.container._work import LOOK_S, PAUSE_S, Look, Stage, Verdict, Work, judge
-from fleet.deploy._replacement import LOOP_RESTARTS, SERVED_DEADLINES
+from fleet.deploy import _work_times as times
+from fleet.deploy._replacement import SERVED_DEADLINES
 from fleet.ingress._hangs import HANG_S
 from fleet.records import StateRecord
 from fleet.records.units import Insight
@@ -190,7 +191,7 @@ class WorkWatch:
             is_alive = look.is_busy or self.is_at_work or (look.stirs and not self.accepting)
             if is_alive and not answers:
                 alive_at = turns.now()
-            is_lately_alive = turns.now() - alive_at < _silence_s(spec) and self._has_time_left(spec)
+            is_lately_alive = turns.now() - alive_at < times.silence_s(spec) and self._has_time_left(spec)
             self.shows_life = self._workload.notes.is_unproven and is_lately_alive
             if self._is_over(spec):
                 self._settle()
@@ -220,16 +221,14 @@ class WorkWatch:
 
     def _follow_work(self, spec: UnitSpec, start: Start, look: Look, answers: bool) -> None:
         """Prolong the time for which the run is at work, if a look gives a reason, or shorten it."""
-        notes = self._workload.notes
         insight = self._insight()
         self._note_use_of_data(spec, look)
         stage = self._stage(spec, start, answers)
         verdict = judge(look, stage, insight)
-        if spec.type == "oneshot" and not insight.is_new:
-            verdict = Verdict.NO_WORK  # It runs by a timer, or by hand.
-        if notes.work_began and notes.restarts >= notes.restarts_before_work + LOOP_RESTARTS:
-            verdict = Verdict.NO_WORK  # Its migration keeps failing.
-        seconds = self._allowance_s(spec, answers or stage is Stage.STARTED)
+        is_routine_job = spec.type == "oneshot" and not insight.is_new  # It runs by a timer, or by hand.
+        if is_routine_job or times.keeps_failing(self._workload.notes):
+            verdict = Verdict.NO_WORK
+        seconds = times.allowance_s(spec, self._age_s(), self._is_ready, answers or stage is Stage.STARTED)
         self._limit_work(seconds)
         if verdict is Verdict.MIGRATION:
             self._note_work(seconds)
@@ -254,28 +253,11 @@ class WorkWatch:
     def _note_look_alike(self, spec: UnitSpec, seconds: float) -> None:
         """Count what may be a migration until its limit. If it outlasts that it was none, and has excused nobody."""
         notes = self._workload.notes
-        limit = self._end_of_doubt(spec)
+        limit = times.end_of_doubt(notes, spec)
         if self._wall() < limit:
             self._note_work(seconds, limit)
         elif notes.at_work_until == limit:
             self._workload.note(replace(notes, at_work_until=self._migrated_at))
-
-    def _note_jobs(self, spec: UnitSpec) -> None:
-        until = min(round(self._wall() + PAUSE_S, 3), self._end_of_doubt(spec))
-        self._workload.note(replace(self._workload.notes, may_backfill_until=until))
-
-    def _end_of_doubt(self, spec: UnitSpec) -> float:
-        """Return the time from which only a certain migration counts."""
-        notes = self._workload.notes
-        return (notes.work_began or notes.began) + SERVED_DEADLINES * spec.update.deadline
-
-    def _allowance_s(self, spec: UnitSpec, answers: bool) -> float:
-        """Return the seconds for which work counts. Behind an open port, a check soon tells whether it has booted."""
-        if self._is_ready:
-            return PAUSE_S
-        if answers:
-            return max(PAUSE_S, min(self._age_s(), _silence_s(spec), spec.update.deadline))
-        return spec.update.deadline
 
     def _is_over(self, spec: UnitSpec) -> bool:
         """Return whether the work of a ready run has ended or has never begun, or a job is none of a release."""
@@ -303,16 +285,13 @@ class WorkWatch:
 
     def _note_work(self, seconds: float, limit: float = math.inf) -> None:
         self.worked_at = self._context.turns.now()
-        notes = self._workload.notes
-        if not notes.work_began:
-            notes = replace(notes, work_began=notes.began, restarts_before_work=notes.restarts)
-        until = min(round(self._wall() + seconds, 3), limit)
-        self._workload.note(replace(notes, at_work_until=max(until, notes.at_work_until)))
+        self._workload.note(times.prolonged(self._workload.notes, self._wall() + seconds, limit))
 
     def _limit_work(self, seconds: float) -> None:
-        notes = self._workload.notes
-        until = math.floor((self._wall() + seconds) * 1000) / 1000
-        self._workload.note(replace(notes, at_work_until=min(until, notes.at_work_until)))
+        self._workload.note(times.shortened(self._workload.notes, self._wall() + seconds))
+
+    def _note_jobs(self, spec: UnitSpec) -> None:
+        self._workload.note(times.with_jobs(self._workload.notes, spec, self._wall()))
 
     def _wall(self) -> float:
         return self._context.ports.clock.wall()
@@ -333,9 +312,3 @@ class WorkWatch:
             lambda done: context.ports.processes.read_log(context.unit, 1, "", since, lambda found: done(found, None))
         )
         return page
-
-
-def _silence_s(spec: UnitSpec) -> float:
-    """Return the seconds that the check of a container takes to fail."""
-    assert spec.container is not None
-    return spec.container.health_interval * spec.container.health_retries + LOOK_S

@@ -17,6 +17,7 @@ _START = "the start of shop-worker.service, which is at work on data"
 #: The seconds in which a worker's release goes live, and those in which its watch ends after its last work.
 _LIVE_S = 20
 _QUIET_S = 30
+_DEADLINE_S = 300
 
 
 @dataclass
@@ -95,6 +96,17 @@ def test_a_backfill_outlasts_a_new_host_process_but_not_the_deadline_of_a_drain(
     began = trial.world.now
     report = trial.command("machine", "drain", HOME, "--deadline", "30s")
     assert f"interrupts {_START}" in report.output and began + 29 < worker.ended < began + 45, report.output
+
+
+def test_only_moves_wait_for_rows_without_a_new_schema_and_only_for_three_deadlines(trial, database):
+    database.changing = ("rows",)
+    worker = release(trial)
+    trial.world.run(_QUIET_S)
+    assert is_awaited(trial)
+    assert "at work" not in trial.command("app", "status", "shop").output
+    report = trial.command("machine", "drain", HOME)
+    assert report.status == 0 and _START in report.output, report.output
+    assert 0 <= worker.ended - worker.began - 3 * _DEADLINE_S < _QUIET_S
 
 
 def test_a_database_on_another_machine_is_asked_only_until_the_migration_has_ended(trial, database):
