@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from fleet.container._database_probe import awaits_lock
+from fleet.container._lock_waits import LockWait, without_standby
 from fleet.container._start_checks import may_migrate
 from fleet.container._work import LOOK_S, PAUSE_S, Look, Stage, Verdict, Work, judge
 from fleet.deploy import _work_times as times
@@ -71,6 +71,7 @@ class WorkWatch:
         # It has awaited one statement for so long that it may be waiting for a lock.
         self._awaits_statement = False
         self._wait = _Wait()
+        self._lock_wait = LockWait()
         # When it was first seen to use a database or a volume, or 0. The leader then gives an insight.
         self._uses_data_since = 0.0
         # When a look has last shown a migration beyond doubt, in seconds since 1970, or 0.
@@ -148,6 +149,7 @@ class WorkWatch:
         self.shows_life = False
         self._awaits_statement = False
         self._wait = _Wait()
+        self._lock_wait = LockWait()
         self._uses_data_since = 0.0
         self._migrated_at = 0.0
         self.accepting = ()
@@ -178,6 +180,8 @@ class WorkWatch:
             busy_ports = changes.busy_ports if changes is not None else None
             look = Look()
             if activity is not None:
+                activity = without_standby(activity, changes) if self._is_ready else activity
+                self._lock_wait.note(activity, changes, turns.now())
                 look = work.note(activity, printed_at > read_until, turns.now(), busy_ports)
             read_until = max(read_until, printed_at)
             self.accepting = activity.accepting if activity is not None else ()
@@ -203,9 +207,7 @@ class WorkWatch:
     def _wait_of(self, activity: Activity | None) -> _Wait:
         if activity is None or not self._awaits_statement:
             return _Wait()
-        changes = self._insight().changes
-        is_for_lock = changes is not None and awaits_lock(activity.client_ports.values(), changes)
-        return _Wait(tuple(sorted(activity.peer_ports)[:_PEER_PORTS_MAX]), is_for_lock)
+        return _Wait(tuple(sorted(activity.peer_ports)[:_PEER_PORTS_MAX]), self._lock_wait.is_on)
 
     def _stage(self, spec: UnitSpec, start: Start, answers: bool) -> Stage:
         if self._is_ready:
@@ -240,7 +242,7 @@ class WorkWatch:
         elif self._has_proven_itself(start) and not look.statement_s:
             self._settle()
             return
-        self._awaits_statement = look.statement_s >= HANG_S
+        self._awaits_statement = max(look.statement_s, self._lock_wait.seconds) >= HANG_S
 
     def _note_use_of_data(self, spec: UnitSpec, look: Look) -> None:
         """Ask for an insight from the first use of data on, but not for ever if the run never becomes ready."""

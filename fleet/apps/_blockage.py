@@ -83,10 +83,20 @@ class Blockage:
         """Return whether a waiting run blocks the release.
 
         Visitors who wait decide that at once. Otherwise the run has until its deadline, and keeps the old runs after
-        that only if they serve somebody, and it is not known to wait for a lock.
+        that only if they serve somebody, and it is not known to wait for a lock that may be theirs.
         """
         serves_nobody = visits.unserved_s > self._parts[name].policy.deadline
-        return visits.is_hanging or (self._is_overdue(name) and (serves_nobody or run.awaits_lock))
+        is_locked_out = run.awaits_lock and not self._may_queue_behind_migration(name)
+        return visits.is_hanging or (self._is_overdue(name) and (serves_nobody or is_locked_out))
+
+    def _may_queue_behind_migration(self, name: str) -> bool:
+        """Return whether a migration that waits for no lock has run within a part's deadline.
+
+        Containers that all migrate at their start take turns by a lock, which the first of them holds.
+        """
+        runs = (run for seen in self._seen.values() for run in (*seen.runs.values(), *seen.beside.values()))
+        ended = max((run.state.migration_end for run in runs if not run.awaits_lock), default=0.0)
+        return self._now - ended < self._parts[name].policy.deadline
 
     def _is_overdue(self, name: str) -> bool:
         return self._now - self._progress[name].since > self._parts[name].policy.deadline

@@ -34,6 +34,7 @@ setting() {
 }
 """
 #: Catalogs and counters do not show an open transaction, so its locks and its last statement stand for its changes.
+#: One that has changed the schema is busy until its end, even while its client computes or calls another service.
 #: Of a server with many databases, the eight newest are asked.
 _POSTGRES = """
 user=$(setting POSTGRES_USER POSTGRESQL_USERNAME)
@@ -42,15 +43,20 @@ export PGOPTIONS='-c lock_timeout=100 -c statement_timeout=2000' PGCONNECT_TIMEO
 ask() { PGDATABASE=$1 psql -XAtqw -F ' ' -c "$2" </dev/null; }
 server=$(ask postgres "
     with clients as (select * from pg_stat_activity where backend_type = 'client backend'),
-    writers as (select * from clients where backend_xid is not null and xact_start < now() - interval '5 s')
+    writers as (select * from clients where backend_xid is not null and xact_start < now() - interval '5 s'),
+    altered as (select client_port from pg_locks join writers using (pid)
+        where mode = 'AccessExclusiveLock' and granted)
     select 'schema', count(*)::text from pg_database
-    union all select 'schema.open', count(*)::text from pg_locks join writers using (pid)
-        where mode = 'AccessExclusiveLock' and granted
+    union all select 'schema.open', count(*)::text from altered
+    union all select distinct 'busy', client_port::text from altered
     union all select 'rows.open', coalesce(max(query_start)::text, '') from writers
+    union all select 'writing', client_port::text from writers
     union all select 'busy', client_port::text from clients
         where state = 'active' and query_start < now() - interval '2 s'
     union all select 'locked', client_port::text from clients
         where wait_event_type = 'Lock' and query_start < now() - interval '2 s'
+    union all select 'advisory', client_port::text from clients
+        where wait_event = 'advisory' and query_start < now() - interval '2 s'
     union all (select 'database', datname::text from pg_database
         where datallowconn and not datistemplate order by oid desc limit 8)") || exit
 printf '%s\\n' "$server"
@@ -83,6 +89,8 @@ export MYSQL_PWD
         where command in ('Query', 'Execute') and time >= 2 and id <> connection_id();
     select 'locked', substring_index(host, ':', -1) from information_schema.processlist
         where (state like 'Waiting for%lock' or state = 'User lock') and time >= 2;
+    select 'advisory', substring_index(host, ':', -1) from information_schema.processlist
+        where state = 'User lock' and time >= 2;
     show global status where variable_name regexp
         if(version() like '%MariaDB%', '^Handler_(write|update|delete)$', '^Innodb_rows_(inserted|updated|deleted)$')"
 """
@@ -101,6 +109,10 @@ class Marks(NamedTuple):
     busy_ports: tuple[int, ...] = ()
     #: The same for the clients whose statements are waiting for a lock.
     locked_ports: tuple[int, ...] = ()
+    #: Those of them whose lock is an advisory one.
+    advisory_ports: tuple[int, ...] = ()
+    #: The ports of the clients that have changed data in a transaction which has been open for some time.
+    writing_ports: tuple[int, ...] = ()
 
 
 def command_for(spec: UnitSpec) -> list[str]:
@@ -117,7 +129,9 @@ def read_marks(output: str) -> Marks | None:
     lines = [(words[0], " ".join(words[1:])) for line in output.splitlines() if (words := line.split())]
     schema = {name: value for name, value in lines if name.startswith("schema")}
     rows = {name: value for name, value in lines if name.startswith(("rows", "Handler_", "Innodb_rows_"))}
-    return Marks(schema, rows, _ports(lines, "busy"), _ports(lines, "locked")) if schema else None
+    if not schema:
+        return None
+    return Marks(schema, rows, *(_ports(lines, kind) for kind in ("busy", "locked", "advisory", "writing")))
 
 
 def _ports(lines: list[tuple[str, str]], kind: str) -> tuple[int, ...]:
@@ -168,5 +182,7 @@ class History:
             rows=sum(self._row_changes) > 1,
             busy_ports=marks.busy_ports,
             locked_ports=marks.locked_ports,
+            advisory_ports=marks.advisory_ports,
+            writing_ports=marks.writing_ports,
             schema_changed_at=self._schema_changed_at,
         )

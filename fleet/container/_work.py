@@ -74,6 +74,8 @@ class Look(NamedTuple):
     talks: bool = False
     #: The seconds for which it has awaited the answer to one statement.
     statement_s: float = 0.0
+    #: The ports by which its databases know it.
+    client_ports: frozenset[int] = frozenset()
 
     @property
     def is_busy(self) -> bool:
@@ -94,7 +96,8 @@ def judge(look: Look, stage: Stage, insight: Insight) -> Verdict:
         return Verdict.LOOK_ALIKE if changes_nothing and look.session_s < PAUSE_S else Verdict.MIGRATION
     if changes is not None and changes.schema and look.talks:
         return Verdict.MIGRATION
-    if look.statement_s:
+    has_uncommitted_rows = changes is not None and not look.client_ports.isdisjoint(changes.writing_ports)
+    if look.statement_s or has_uncommitted_rows:
         return Verdict.LOOK_ALIKE
     if not (look.writes_steadily or _may_change_rows(look, stage, insight)):
         return Verdict.NO_WORK
@@ -168,6 +171,7 @@ class Work:
             keeps_querying=any(one.is_paced and one.sent_at == now for _, one in lasting),
             talks=now - self._talked_at < PAUSE_S,
             statement_s=max(statements, default=0.0),
+            client_ports=frozenset(activity.client_ports.values()),
         )
 
     def _note_processes(self, activity: Activity, elapsed_s: float) -> bool:

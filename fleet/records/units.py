@@ -57,6 +57,10 @@ class DataChanges(Record, frozen=True, omit_defaults=True):
     busy_ports: tuple[int, ...] = ()
     #: The same for the clients whose statements are waiting for a lock.
     locked_ports: tuple[int, ...] = ()
+    #: Those of them whose lock is an advisory one.
+    advisory_ports: tuple[int, ...] = ()
+    #: The ports of the clients that have changed data in a transaction which has been open for some time.
+    writing_ports: tuple[int, ...] = ()
     #: When a probe has last found a schema that it did not know, in seconds since 1970. Only a state has this.
     schema_changed_at: float = 0.0
 

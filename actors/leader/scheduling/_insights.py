@@ -96,6 +96,8 @@ def _combined(reports: list[DataChanges]) -> DataChanges | None:
         rows=any(report.rows for report in reports),
         busy_ports=tuple(sorted({port for report in reports for port in report.busy_ports})),
         locked_ports=tuple(sorted({port for report in reports for port in report.locked_ports})),
+        advisory_ports=tuple(sorted({port for report in reports for port in report.advisory_ports})),
+        writing_ports=tuple(sorted({port for report in reports for port in report.writing_ports})),
     )
 
 

@@ -18,5 +18,5 @@ from fleet.container._database_probe import History, awaits_lock, read_marks
     ],
 )
 def test_only_its_own_wait_counts_if_the_database_knows_its_port(output, expected) -> None:
-    changes = History().note(read_marks(f"schema 1\n{output}"))
+    changes = History().note(read_marks(f"schema 1\n{output}"), now=0.0)
     assert awaits_lock([40_000, 40_002], changes) is expected

@@ -62,6 +62,8 @@ class Kind(NamedTuple):
     locking: str
     #: It takes minutes or more, and the server keeps sending something meanwhile.
     reporting: str
+    #: It takes an advisory lock, and keeps it for an hour.
+    leading: str
 
 
 _KINDS = {
@@ -73,6 +75,7 @@ _KINDS = {
         ["psql", "-h", "127.0.0.1", "-U", "postgres", "-c"],
         "begin; lock posts; select pg_sleep(3600)",
         "do $$ begin loop raise notice 'converting'; perform pg_sleep(1); end loop; end $$",
+        "select pg_advisory_lock(1), pg_sleep(3600)",
     ),
     "mariadb": Kind(
         _MARIADB,
@@ -84,6 +87,7 @@ _KINDS = {
         # MariaDB reports only between batches of rows. These are cheap, so that a busy machine misses no report.
         "create table big engine = MyISAM select seq from seq_1_to_6000000; "
         "alter table big add digest char(64) as (sha2(repeat('x', 10000 + seq % 2), 256)) stored, algorithm = copy",
+        "select get_lock('leader', 3600), sleep(3600)",
     ),
 }
 
@@ -102,9 +106,9 @@ class Server:
     def run(self, statement: str) -> bool:
         return output_of(self._engine, self._container, [*self.kind.client, statement]) is not None
 
-    def begin(self, statement: str) -> int:
+    def begin(self, statement: str, *more: str) -> int:
         """Start a client, and return the id of its process."""
-        argv = [*self.kind.client, statement]
+        argv = [*self.kind.client, statement, *more]
         command, _ = self._engine.enter(self._container, argv, {}, False, Execute(is_detached=True))
         return wait_until("the client", lambda: self._engine.entered(command)[1])
 
@@ -144,9 +148,27 @@ def test_rows_and_the_schema_are_told_apart(server) -> None:
     assert server.marks().schema != before.schema
 
 
+def test_a_transaction_that_has_changed_the_schema_is_busy_between_its_statements(server) -> None:
+    if server.kind is not _KINDS["postgres"]:
+        pytest.skip("MariaDB commits each change of the schema at once.")
+    assert not server.marks().busy_ports
+    server.begin("begin; create table drafts (id integer)", "-c", r"\! sleep 3600")
+    wait_until("the transaction to be named", lambda: (marks := server.marks()) and marks.busy_ports, look_s=1)
+    assert len(server.marks().writing_ports) == 1
+    assert server.run("select pg_terminate_backend(pid) from pg_stat_activity where state = 'idle in transaction'")
+    wait_until("the transaction to end", lambda: (marks := server.marks()) and not marks.busy_ports, look_s=1)
+
+
 def test_a_lock_keeps_no_probe_waiting(server) -> None:
     server.begin(server.kind.locking)
     wait_until("the statement to be named", lambda: (marks := server.marks()) and marks.busy_ports, look_s=1)
+
+
+def test_a_wait_for_an_advisory_lock_is_named(server) -> None:
+    server.begin(server.kind.leading)
+    server.begin(server.kind.leading)
+    marks = wait_until("the wait", lambda: (found := server.marks()) and found.advisory_ports and found, look_s=1)
+    assert len(marks.advisory_ports) == 1 and marks.locked_ports == marks.advisory_ports
 
 
 def test_reports_are_no_answer(server) -> None:

@@ -51,6 +51,10 @@ class Database:
         self.readers: set[Connection] = set()
         #: The connections whose ALTER TABLE waits for those. The server keeps a statement whose client has gone.
         self.queued: list[Connection] = []
+        #: The connections that wait for an advisory lock, which keeps no page waiting.
+        self.advisory_queue: list[Connection] = []
+        #: The connections whose open transactions have written rows.
+        self.writers: set[Connection] = set()
         #: What the migration tool has recorded: its first statement, the later steps, and its end.
         self.is_altered = False
         self.steps_done = 0
@@ -76,6 +80,9 @@ class Database:
 
     def disconnect(self, connection: Connection) -> None:
         self.readers.discard(connection)
+        self.writers.discard(connection)
+        if connection in self.advisory_queue:
+            self.advisory_queue.remove(connection)
         if self.migrator is connection and not self.is_lock_lasting:
             self.migrator = None
         self._grant_locks()

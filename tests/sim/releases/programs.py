@@ -104,7 +104,9 @@ class Programs(programs.Programs):
             clients = (program.connection for program in self.running() if program.connection is not None)
             lines = [f"schema {self.database.schema_changes}", f"rows {self.database.written_rows}"]
             lines += [f"busy {client.port}" for client in clients if client.is_pending]
-            lines += [f"locked {client.port}" for client in self.database.queued]
+            lines += [f"locked {client.port}" for client in self.database.queued + self.database.advisory_queue]
+            lines += [f"writing {port}" for port in sorted(client.port for client in self.database.writers)]
+            lines += [f"advisory {client.port}" for client in self.database.advisory_queue]
             handle._owner.machine.later(0.2, lambda: done("\n".join(lines)))
 
         super()._teach_engine(patch)
