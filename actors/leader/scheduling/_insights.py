@@ -6,6 +6,7 @@ data, the databases' placements ask for probes meanwhile, and their answers retu
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 
 from brain.store import Item
@@ -25,10 +26,14 @@ def concerned_by(view: View, unit: str, state: Item | None) -> list[str]:
     spec = view.specs.get(unit) if uses_data or _has_insight(view, unit) else None
     if spec is None or not spec.application:
         return []
-    members = _members(view, spec)
     if command_for(spec):
-        return [unit, *(other.name.full for other in members if _has_insight(view, other.name.full))]
-    return [unit, *(other.name.full for other in members if command_for(other))]
+        return [unit, *watched_in(view, spec.application)]
+    return [unit, *(other.name.full for other in _members(view, spec.application) if command_for(other))]
+
+
+def watched_in(view: View, application: str) -> list[str]:
+    """Return the units whose placements may have to change with the record of their application."""
+    return [spec.name.full for spec in _members(view, application) if _has_insight(view, spec.name.full)]
 
 
 def insight_for(view: View, unit: str, machine: str) -> Insight | None:
@@ -37,7 +42,8 @@ def insight_for(view: View, unit: str, machine: str) -> Insight | None:
     if spec is None or not spec.application or spec.is_global:
         return None
     if command_for(spec):
-        states = ((other, state) for other in _members(view, spec) for state in view.states(other.name.full).values())
+        members = _members(view, spec.application)
+        states = ((other, state) for other in members for state in view.states(other.name.full).values())
         return Insight(is_probed=True) if any(_needs_insight(view, *pair) for pair in states) else None
     state = view.states(unit).get(machine)
     if state is None or not _needs_insight(view, spec, state):
@@ -76,14 +82,20 @@ def _is_new(view: View, spec: UnitSpec, state: StateRecord) -> bool:
 
 
 def _release_began(view: View, spec: UnitSpec, state: StateRecord) -> float:
-    """Return when the release began under which a run has started. Its rollback may have begun since."""
+    """Return when the release began under which a run has started, or infinity if another has been deployed since.
+
+    A rollback, and the way forward after it, do not count as another.
+    """
     item = view.kept(APPS, spec.application)
     releases = AppRecord.load(item.value).releases if item is not None else ()
+    if any(release.began > state.since and not (release.restores or release.retried) for release in releases):
+        return math.inf
     return max((release.began for release in releases if release.began <= state.since), default=0.0)
 
 
 def _reports(view: View, spec: UnitSpec) -> list[DataChanges]:
-    states = (state for other in _members(view, spec) for state in view.states(other.name.full).values())
+    members = _members(view, spec.application)
+    states = (state for other in members for state in view.states(other.name.full).values())
     return [state.data_changes for state in states if state.data_changes is not None]
 
 
@@ -108,9 +120,9 @@ def _has_insight(view: View, unit: str) -> bool:
     return any(item is None or b'"insight":' in item.value for item in stored)  # The index lags until the next pass.
 
 
-def _members(view: View, spec: UnitSpec) -> Iterator[UnitSpec]:
-    """Yield the units of the application that a unit belongs to."""
-    for key in scan(view.items(UNITS), key_of(UNITS, f"{spec.application}-")):
+def _members(view: View, application: str) -> Iterator[UnitSpec]:
+    """Yield the units of an application."""
+    for key in scan(view.items(UNITS), key_of(UNITS, f"{application}-")):
         other = view.specs.get(name_in(UNITS, key))
-        if other is not None and other.application == spec.application:
+        if other is not None and other.application == application:
             yield other

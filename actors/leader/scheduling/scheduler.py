@@ -59,7 +59,7 @@ from metrics.sample import Sample
 from ...ports import Ports
 from ...replica.messages import Silent, Unrenewed
 from ..leader_actor import NotWritten
-from ._insights import concerned_by
+from ._insights import concerned_by, watched_in
 from ._phases import Phases, UpdatePhases
 from ._served import is_awaited
 from ._trials import is_on_trial
@@ -293,6 +293,9 @@ class CoreScheduler(ViewKeeper):
         touched = self._view.update(key) if self._view is not None else set()
         if key.startswith(APPS):
             parser.make_room(len(self.items(APPS)))
+            if self.active and self._view is not None and (watched := watched_in(self._view, name_in(APPS, key))):
+                self._due.add(watched)
+                self._schedule_pass()
             # The view needs only an application's platforms, which apply to units that its release stores later.
             return
         if key.startswith(HOLDERS):

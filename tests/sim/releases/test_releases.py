@@ -6,7 +6,9 @@ from itertools import combinations
 
 import pytest
 
+from ..operations.project import Project as ComposeFile
 from .judge import judge_release
+from .programs import WEB
 from .projects import CASES, CHOICES, DEADLINE_S, Project, covering, sample, why_left_out
 from .trial import SHORT_DEADLINE_S
 
@@ -54,3 +56,16 @@ def test_the_selections_cover_what_they_promise():
 def test_the_cases_are_among_the_generated_projects():
     for project in CASES.values():
         assert not why_left_out(project) and Project.parse(project.name) == project
+
+
+def test_a_busy_worker_of_the_previous_release_delays_no_rollback(monkeypatch, tmp_path):
+    """That release has changed the schema a minute ago, so the worker's jobs still look like a backfill."""
+    set_variable = ComposeFile.set_variable
+
+    def change_only_web(file, service, *setting):
+        if service == WEB:
+            set_variable(file, service, *setting)
+
+    monkeypatch.setattr(ComposeFile, "set_variable", change_only_web)
+    project = CASES["broken-beside-busy-worker"]
+    _require_good_ends([project], tmp_path, DEADLINE_S)
