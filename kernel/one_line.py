@@ -6,6 +6,8 @@ import re
 
 #: The sequences with which programs set colors, move the cursor, and mark titles and links.
 _TERMINAL_CODES = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[()][0-~])")
+#: How Node.js, Python and Java begin the line that names an exception.
+_EXCEPTION = re.compile(r"[\w.]*(?:Error|Exception)\b")
 
 
 def joined(output: str) -> str:
@@ -20,8 +22,10 @@ def last_line(output: str) -> str:
     """Return the last line of an output that has a letter or a digit, since that is where programs name their error.
 
     A carriage return ends a line too, as in a progress meter. A closing bracket or a ruler explains nothing.
+    A line that names an exception comes first, because Node.js and Java print their stack after it.
     """
-    for line in map(joined, reversed(output.splitlines())):
+    lines = [joined(line) for line in reversed(output.splitlines())]
+    for line in (*filter(_EXCEPTION.match, lines), *lines):
         if any(character.isalnum() for character in line):
             return line
     return joined(output)

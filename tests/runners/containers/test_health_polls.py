@@ -71,6 +71,16 @@ METER = (
     "                                 Dload  Upload   Total   Spent    Left  Speed\n"
     "\r  0     0    0     0    0     0      0      0 --:--:-- --:--:-- --:--:--     0"
 )
+NODE_ERROR = """      throw er; // Unhandled 'error' event
+      ^
+
+Error: connect ECONNREFUSED 127.0.0.1:8001
+    at TCPConnectWrap.afterConnect [as oncomplete] (node:net:1549:16) {
+  port: 8001
+}
+
+Node.js v18.20.4
+"""
 
 
 @pytest.mark.parametrize(
@@ -84,8 +94,10 @@ METER = (
         ("x" * 4096, "x" * 200),
         ("[\n]\n", "[ ]"),
         ("\n", ""),
+        (NODE_ERROR, "Error: connect ECONNREFUSED 127.0.0.1:8001"),
+        ("KeyError: 1\n\nDuring handling\nurllib.error.URLError: refused\n", "urllib.error.URLError: refused"),
     ],
-    ids=["curl", "timeout", "colors", "json", "letters", "long", "no words", "silent"],
+    ids=["curl", "timeout", "colors", "json", "letters", "long", "no words", "silent", "node", "python"],
 )
 def test_a_failed_check_is_explained_in_one_line(output: str, detail: str) -> None:
     log = [{"End": "1970-01-01T00:02:00Z", "Output": output}]
