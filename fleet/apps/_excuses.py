@@ -15,7 +15,7 @@ from ..deploy._replacement import CALM_S, HELD_EXITS, calm_since
 from ..deploy.census import Target
 from ..deploy.health import Run
 from ..records.units import Served
-from ._late_ports import opening_times
+from ._late_ports import may_be_needed, opening_times
 from .parts import Seen, migrations_in
 from .records import AppRecord, Contents
 
@@ -46,7 +46,8 @@ class Excuses:
         if any(self._may_begin_to_migrate(other) for other in self._independent_of(name)):
             return math.inf
         changed = self.possible_causes(name, among=self._deployment.progress)
-        opened = (self.opening_times.get(other, 0.0) for other in self._independent_of(name))
+        late = (other for other in self._independent_of(name) if other in self.opening_times)
+        opened = (self.opening_times[other] for other in late if may_be_needed(other, name, self._parts))
         return max(self.migrations.quiet_since(unit), calm_since(changed, 0.0), *opened)
 
     def possible_causes(self, name: str, among: Collection[str] | None = None) -> Iterator[Target]:

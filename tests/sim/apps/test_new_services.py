@@ -19,6 +19,8 @@ from .test_depends_on import CHECKED, Composed
 
 TWO_MINUTES_S = 120.0
 WEB = {"restart": "always"}
+STARTED = {"condition": "service_started", "required": True}
+WORKER = WEB | {"command": ["work"]}
 OWN_COMMAND = WEB | {"command": ["start"], "expose": ["3306"], "network_mode": "bridge"}
 MARIADB = {"image": "mariadb:11", "restart": "always", "command": ["--max-connections=50"]}
 
@@ -95,7 +97,7 @@ def test_a_service_that_always_exits_fails_within_two_minutes(
 
 
 def test_a_worker_that_never_opens_the_port_of_its_image_is_not_waited_for(shop: Project) -> None:
-    reason, seconds = shop.release(web=WEB, worker=WEB | {"command": ["work"]})
+    reason, seconds = shop.release(web=WEB, worker=WORKER, scheduler=WORKER | {"depends_on": {"worker": STARTED}})
     assert "keeps exiting" in reason
     assert seconds < TWO_MINUTES_S
 
@@ -113,6 +115,11 @@ def test_a_service_may_crash_until_another_listens(shop: Project, db: dict[str, 
     shop.works_at = shop.listens_at + 25  # Its port is open before it takes logins.
     reason, seconds = shop.release(web=WEB, db=db)
     assert not reason and seconds > 115
+
+
+def test_a_service_may_crash_until_its_dependency_opens_a_port_that_no_file_declares(shop: Project) -> None:
+    shop.listens_at = shop.works_at = shop.world.now + 100
+    assert not shop.release(web=WEB | {"depends_on": {"db": STARTED}}, db=WORKER)[0]
 
 
 def test_a_service_that_still_crashes_when_its_database_listens_fails(shop: Project) -> None:
