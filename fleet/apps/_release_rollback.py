@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from ..deploy.rollout import TRIAL_S
 from ..records import RolloutKind, RolloutPhase
 from ..records.rollouts import failure_in
-from . import _setup_jobs, _way_forward, readiness, synced, wording
+from . import _late_ports, _setup_jobs, _way_forward, readiness, synced, wording
 from ._release_turn import Step, Turn
 from .parts import Seen, is_starting_at_work
 from .records import ROLLBACK_STOPPED, Stage
@@ -34,6 +34,7 @@ class RollbackTurn(Turn):
             return Step(self._step().record, stops_backup=self._facts.backup is not None)
         if self._free_predecessors():
             return self._step()
+        self._deployment = replace(self._deployment, late_ports=_late_ports.stored(self._comeback.opening_times))
         if forward := self._go_forward(self._comeback.plain_failures()):
             return forward
         remaining = unreturned(self._progress)

@@ -37,7 +37,8 @@ def judge(visits: Visits, up_s: float) -> Repair:
         if not visits.is_hanging:
             return Repair.DONE
         if visits.unserved_s < visits.patience_s:
-            return Repair.PARTIAL if is_late else Repair.OPEN
+            # The failures of an outage that has just ended are still being counted.
+            return Repair.PARTIAL if is_late and visits.resumed_s >= 2 * visits.patience_s else Repair.OPEN
     if min(up_s, visits.unserved_s) >= visits.patience_s and visits.unanswered >= REQUESTS_MIN:
         return Repair.FAILED
     return Repair.DONE if is_late or (up_s >= _REPORT_S and not visits.unanswered) else Repair.OPEN

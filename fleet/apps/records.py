@@ -379,7 +379,7 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     erring: tuple[str, ...] = ()
     #: The parts whose starts go on after their deadline.
     overdue: tuple[str, ...] = ()
-    #: The new parts that have run without their port, each with the time when that has ended, or 0 if it has not.
+    #: The new or returned parts that have run without their port, with the time when that has ended, or 0.
     late_ports: dict[str, float] = {}
     #: It is set when the release may go forward after its rollback, and stays while it does.
     second_try: SecondTry | None = None

@@ -14,13 +14,14 @@ from msgspec.structs import replace
 
 from .._graph import reachable
 from ..causes import Cause
-from ..deploy._replacement import calm_since, has_failed_visitors
+from ..deploy._replacement import HELD_EXITS, calm_since, has_failed_visitors
 from ..deploy.health import Run, settling_time
 from ..ingress._hangs import Visits
 from ..records.units import Served
 from ..storage.snapshots import KEPT_S
 from ..volumes import databases
 from . import _repairs
+from ._late_ports import reopening_times
 from ._predecessors import predecessor
 from ._repairs import SITE_IS_DOWN, Repair
 from .parts import Seen, migrations_in
@@ -59,16 +60,19 @@ class Comeback:
     ) -> None:
         assert record.deployment is not None
         self._began = record.releases[-1].began
+        self._may_go_forward = record.deployment.second_try is not None and not record.deployment.is_canceled
         self._progress: Mapping[str, Progress] = record.deployment.progress
         self._parts = live.parts
         self._seen = seen
         self._now = now
         self._describe = describe
         self._calm_since = cache(self._find_calm)  # A service may have thousands of units.
+        self._servers_back_at = cache(self._find_return_of_servers)
         #: The services that worked before the release, and that it was to replace, by their old names.
         replaces = record.deployment.replaces.items()
         former = ((predecessor(name, failed, live) or name, served) for name, served in replaces)
         self._worked = {name: served for name, served in former if name not in record.deployment.ailing}
+        self.opening_times = reopening_times(record, seen, now)
         #: When the rollback last changed something. A run that it has never touched may be broken by the data, too.
         self.since = max((one.since for one in self._progress.values()), default=self._began)
 
@@ -118,8 +122,22 @@ class Comeback:
         if repair is Repair.OPEN:
             yield None
         elif repair is not Repair.DONE:
-            is_explained = visits.was_down or calm == math.inf or any(map(self._is_let_down, self._parts))
-            yield Relapse("", SITE_IS_DOWN, repair is Repair.FAILED and not is_explained)
+            is_unrelated = visits.was_down or visits.has_only_doubtful_errors
+            is_explained = is_unrelated or calm == math.inf or any(map(self._is_let_down, self._parts))
+            is_due_to_release = repair is Repair.FAILED and not is_explained
+            if is_due_to_release and self._may_go_forward and self._may_be_booting():
+                yield None
+            else:
+                yield Relapse("", SITE_IS_DOWN, is_due_to_release)
+
+    def _may_be_booting(self) -> bool:
+        """Return whether a server has been started again within its deadline. Many answer with errors meanwhile."""
+        restarted = (name for name, _, run in self._old_runs() if run.entered >= self._began and self._serves(name))
+        return any(self._now - self.since < self._parts[name].policy.deadline for name in restarted)
+
+    def _serves(self, name: str) -> bool:
+        """Return whether visitors or other services reached a part before the release."""
+        return self._worked.get(name, Served()) != Served()
 
     def _is_let_down(self, name: str) -> bool:
         """Return whether the cluster keeps a service from working, as when its machine is lost."""
@@ -139,7 +157,8 @@ class Comeback:
 
     def _keeps_exiting(self, name: str, run: Run) -> bool:
         """Return whether a unit has exited for good, or twice since the services that it needs are ready."""
-        return (run.has_ended and run.state.failed) or has_failed_visitors(run.state, self._calm_since(name))
+        calm = max(self._calm_since(name), self._servers_back_at(name))
+        return (run.has_ended and run.state.failed) or has_failed_visitors(run.state, calm)
 
     def _is_lost(self, name: str, unit: str, run: Run) -> bool:
         """Return whether a unit that does not work has had its time. One that is merely starting gets its deadline."""
@@ -156,7 +175,24 @@ class Comeback:
     def _waited_s(self, name: str) -> float:
         """Return for how long a part has had the chance to work. That begins anew when a dependency has recovered."""
         calm = self._calm_since(name)
-        return self._now - (max(self.since, calm) if calm < math.inf else self.since)
+        return self._now - max(self.since, calm if calm < math.inf else 0.0, self._servers_back_at(name))
+
+    def _find_return_of_servers(self, name: str) -> float:
+        """Return until when the other servers of the rollback have been starting. A part may need them undeclared.
+
+        One that fails itself or misses its deadline excuses nobody, or two of them would excuse each other.
+        """
+        times = [0.0]
+        for other in self._progress.keys() & self._parts.keys() - {name}:
+            if not self._serves(other) or name in reachable(other, lambda one: self._parts[one].after):
+                continue
+            limit = min(self._now, self.since + self._parts[other].policy.deadline)
+            for run in self._seen[other].runs.values():
+                if run.is_launched and run.state.well:
+                    times.append(min(limit, max(run.state.since, self.opening_times.get(other, 0.0))))
+                elif run.is_launched and not run.is_troubled and len(run.state.crashes) < HELD_EXITS:
+                    times.append(limit)
+        return max(times)
 
     def _find_calm(self, name: str) -> float:
         """Return from when a part's failures are its own: its dependencies are ready, and the databases, too."""

@@ -6,6 +6,7 @@ do not, because a static file needs no database.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict, deque
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, NamedTuple
@@ -210,6 +211,8 @@ class Visits(NamedTuple):
     is_hanging: bool = False
     #: The seconds for which nobody has been seen to be served.
     unserved_s: float = 0.0
+    #: The seconds since visitors have been served again after an outage.
+    resumed_s: float = math.inf
     #: The routes that have begun to answer only with server errors.
     lapses: tuple[Lapse, ...] = ()
     #: The seconds for which the site has been followed.
@@ -220,6 +223,8 @@ class Visits(NamedTuple):
     unanswered: int = 0
     #: It was failing before the release, and has served nobody since.
     was_down: bool = False
+    #: A route gives only errors, but no path that fails is known to have worked before.
+    has_only_doubtful_errors: bool = False
 
 
 class Site:
@@ -232,6 +237,7 @@ class Site:
         self._unanswered = 0
         self._began = now
         self._served_at = now
+        self._resumed_at = -math.inf
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
         """Take the loads, by ingress and route. An ingress that has not answered is no evidence."""
@@ -240,6 +246,8 @@ class Site:
             if key not in self._routes:
                 self._routes[key] = _Route(load)
             elif self._routes[key].note(load, now):
+                if now - self._served_at >= self._routes[key].patience_s:
+                    self._resumed_at = now
                 self._served_at = now
                 served.add(key[1])
         self.lapses.note(served, (key[1] for key in loads if self._routes[key].has_erred), now)
@@ -249,12 +257,15 @@ class Site:
     def visits(self, now: float) -> Visits:
         """Return the verdict on the loads so far."""
         routes = self._routes.values()
+        lapses = self.lapses.found(now)
         return Visits(
             is_hanging=self._suffering >= REQUESTS_MIN,
             unserved_s=now - self._served_at,
-            lapses=self.lapses.found(now),
+            resumed_s=now - self._resumed_at,
+            lapses=lapses,
             watched_s=now - self._began,
             patience_s=max((route.patience_s for route in routes), default=0.0),
             unanswered=self._unanswered,
             was_down=self._served_at == self._began and any(route.was_failing for route in routes),
+            has_only_doubtful_errors=bool(self.lapses.suspects()) and not lapses,
         )

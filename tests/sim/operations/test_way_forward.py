@@ -242,3 +242,55 @@ def test_no_service_is_put_back_that_waits_for_a_failed_job(trial):
     report = release(trial)
     assert report.status and "fails too" in flat(report), report.output
     assert history(trial) == [OLD] and sum(one.service.name == "job" for one in trial.programs.all) == 1
+
+
+def assert_rolled_back(trial, report):
+    assert report.status and "was rolled back" in flat(report) and "put back" not in flat(report), report.output
+    assert_serves(trial, OLD)
+
+
+@given("release-proxy-no_fault")
+@pytest.mark.parametrize("boot_s", [40.0, pytest.param(math.inf, marks=further)])
+def test_an_old_version_that_answers_with_errors_after_its_start_gets_its_deadline(trial, boot_s):
+    def boot(program):
+        program.errs = lambda: trial.world.now < program.began + boot_s
+
+    fail_only_at_first(trial)
+    at_starts(trial, "web", OLD, boot)
+    check = assert_rolled_back if boot_s < DEADLINE_S else assert_gone_forward
+    check(trial, release(trial))
+
+
+@given("release-readme-no_fault")
+def test_a_page_that_has_never_worked_is_no_reason_to_put_a_broken_version_back(trial):
+    def reload_broken_page():
+        trial.visitors.path = "/report"
+        old.errs = lambda: trial.visitors.path == "/report"
+
+    [old] = trial.programs.running("web")
+    exit_at_start(trial, "web", NEW)
+    trial.world.call_later(4.0, lambda: setattr(trial.visitors, "path", ""))
+    trial.world.call_later(6.0, reload_broken_page)
+    report = release(trial)
+    assert report.status and "put back" not in flat(report), report.output
+    trial.visitors.path = "/"
+    assert_serves(trial, OLD)
+
+
+@given("release-unexposed-no_fault")
+def test_an_old_version_may_exit_until_a_service_is_back_that_it_does_not_declare(trial):
+    def start_slowly(program):
+        program.ready_at = program.began + 40
+
+    def is_backend_away():
+        return not any(program.is_up for program in trial.programs.running("web"))
+
+    del trial.project.services["nginx"]["depends_on"]
+    for name in ("nginx", "web"):
+        trial.project.services[name]["deploy"]["update_config"] = {"order": "stop-first"}
+    trial.deploy().require_success()
+    trial.project.set_variable("nginx", "VERSION", NEW)
+    exit_at_start(trial, "web", NEW)
+    at_starts(trial, "web", OLD, start_slowly)
+    exit_at_start(trial, "nginx", OLD, is_backend_away)
+    assert_rolled_back(trial, release(trial))
