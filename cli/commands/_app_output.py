@@ -7,7 +7,7 @@ from msgspec import to_builtins
 
 from actors.operator.verbs.app import AppPlan, ReleaseRow, Site
 from fleet.apps.notes import HAS_ROUTES
-from fleet.apps.records import ROLLBACK_STOPPED
+from fleet.apps.records import ROLLBACK_STOPPED, SITE_IS_DOWN
 from fleet.apps.wording import command_for_order
 from fleet.causes import Cause
 from fleet.unitfile import names
@@ -96,6 +96,8 @@ def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -
         die(show.cell(_describe_failure(plan.app, followed) + advice), FAILED)
     if followed is not None and followed.release.relapse:
         problem = f"release {plan.release} of {plan.app} is live, but does not work: {followed.release.relapse}"
+        if followed.release.relapse == SITE_IS_DOWN:
+            problem += f". It may still be starting, so look at 'argosy app status {plan.app}' again in a few minutes"
         die(show.cell(f"{problem}. {followed.status.way_back}".removesuffix(". ")), FAILED)
     if not as_json:
         click.echo(report.totals() if followed is None else _describe_success(plan.app, followed))

@@ -10,8 +10,6 @@ from enum import Enum, auto
 
 from ..ingress._hangs import REQUESTS_MIN, Visits
 
-#: How a release fails whose containers look well.
-SITE_IS_DOWN = "its site answers with errors, or not at all"
 #: The seconds in which the ingresses report the first requests that have reached the containers.
 _REPORT_S = 2.0
 

@@ -31,6 +31,8 @@ RELEASE_BYTES_MAX = 2 * 1024 * 1024
 UNITS_MAX = 2_000
 #: How ``Release.failure`` ends if the rollback is incomplete.
 ROLLBACK_STOPPED = "was stopped, because the old version fails too; healthy instances stay until you deploy again"
+#: How a release fails whose containers look well.
+SITE_IS_DOWN = "its site answers with errors, or not at all"
 #: What a person must know before ending a release.
 ROLLBACK_RISK = "A rollback stops the new version, so a migration in progress may leave the data half changed"
 #: The most characters that are kept of a commit's subject.

@@ -23,9 +23,9 @@ from ..volumes import databases
 from . import _repairs
 from ._late_ports import reopening_times
 from ._predecessors import predecessor
-from ._repairs import SITE_IS_DOWN, Repair
+from ._repairs import Repair
 from .parts import Seen, migrations_in
-from .records import AppRecord, Contents, Part, Progress
+from .records import SITE_IS_DOWN, AppRecord, Contents, Part, Progress
 from .replicas import instance_spec
 
 #: The most seconds for which a service is watched after its return, unless it is still starting.

@@ -58,10 +58,21 @@ from . import (
 from ._blockage import Blockage
 from ._release_rollback import RollbackTurn
 from ._release_turn import Facts, ReleaseFailure, Step
-from ._repairs import SITE_IS_DOWN, Repair
+from ._repairs import Repair
 from .data_jobs import release_backup_unit
 from .parts import Seen, dependents_first
-from .records import AppRecord, Change, MaintenancePlan, Moment, Part, PendingBackup, Phase, Progress, Stage
+from .records import (
+    SITE_IS_DOWN,
+    AppRecord,
+    Change,
+    MaintenancePlan,
+    Moment,
+    Part,
+    PendingBackup,
+    Phase,
+    Progress,
+    Stage,
+)
 from .release_edits import Delete, Edit, Halt, Put, Roll, early_stop, needs_rollout, start_edits, unjudged_edits
 from .release_history import fail, finish, with_snapshots
 

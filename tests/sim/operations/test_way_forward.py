@@ -145,6 +145,7 @@ def test_a_rollback_to_an_earlier_release_fails_if_that_does_not_answer_either(t
     trial.world.run(40)
     report = trial.command("app", "rollback", APP)
     assert report.status and "is live, but does not work" in flat(report), report.output
+    assert "may still be starting" in flat(report)
     assert versions(trial) == [OLD] and state(trial) == "degraded"
 
 
