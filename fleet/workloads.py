@@ -356,6 +356,10 @@ class Handle(Protocol):
         """List the container's TCP ports that others can reach. The result is None if that cannot be known."""
         done(None)
 
+    def find_socket_paths(self, done: Callable[[tuple[str, ...] | None], None]) -> None:
+        """List the paths of the container's listening Unix sockets. The result is None if that cannot be known."""
+        done(None)
+
     def measure_activity(self, done: Callable[[Activity | None], None]) -> None:
         """Look at the container's processes. The result is None if that is impossible."""
         done(None)

@@ -30,6 +30,8 @@ class PortWatch:
     ) -> None:
         #: The program listens, but is still busy with its start.
         self.is_settling = False
+        #: Its predecessor had ports, and it has only a Unix socket that other services can reach.
+        self.has_moved_to_socket = False
         self._context = context
         self._workload = context.workload
         self._served = served
@@ -46,6 +48,7 @@ class PortWatch:
     def cancel(self) -> None:
         """Look no more."""
         self._round += 1
+        self.has_moved_to_socket = False
         self.is_settling = False
 
     @property
@@ -80,6 +83,10 @@ class PortWatch:
                     continue
             if round_ != self._round:
                 return
+            if expected.former and not found and (folders := rules.socket_folders(spec)):
+                await self._look_for_socket(folders, round_)
+            if round_ != self._round:
+                return
             if listed is not None or expected.all:
                 self._note(rules.noteworthy(found, expected))
             if listed is None and expected.all <= found:
@@ -88,6 +95,12 @@ class PortWatch:
             await turns.sleep(rules.port_pause(expected, self._served(), found, age_s))
             if round_ != self._round:
                 return
+
+    async def _look_for_socket(self, folders: list[str], round_: int) -> None:
+        handle = self._workload.handle
+        paths = await self._context.turns.outcome(lambda done: handle.find_socket_paths(lambda own: done(own, None)))
+        if round_ == self._round:
+            self.has_moved_to_socket = rules.has_socket_in(folders, paths or ())
 
     async def _settle(self, limit_s: float, round_: int) -> bool:
         """Wait until the program is idle at some looks in a row. Return False if that cannot be seen."""

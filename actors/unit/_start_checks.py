@@ -186,6 +186,8 @@ class StartChecks:
     # -- ports --------------------------------------------------------------------------------------
 
     def _missing(self, spec: UnitSpec) -> list[int]:
+        if self._ports.has_moved_to_socket and not self._ports.open:
+            return []
         return self._ports.expected(spec).missing(self._ports.open, self._work.accepting)
 
     def _is_idle(self, since: float) -> bool:
@@ -224,7 +226,7 @@ class StartChecks:
         self._tell_closed(spec)
         if expected.is_met(self._ports.open):
             self._end_wait_for_port()
-        elif expected.former and len(expected.required) != 1:
+        elif expected.former and (len(expected.required) != 1 or rules.socket_folders(spec)):
             await self._await_rest(spec, has_limit, round_)
         elif has_limit:
             await self._lose_patience(spec, round_)
@@ -251,7 +253,7 @@ class StartChecks:
                 return
             expected = self._ports.expected(spec)
             accepting = self._work.accepting
-            if not (accepting or self._ports.open):
+            if not (accepting or self._ports.open or self._ports.has_moved_to_socket):
                 accepting_since = turns.now()
             is_overdue = has_limit and turns.now() - began >= rules.port_patience(spec)
             has_no_port = is_overdue and not (accepting or self._work.is_at_work)
@@ -321,7 +323,7 @@ class StartChecks:
 
     def _may_check(self, spec: UnitSpec) -> bool:
         """Return whether an extra check counts now. A former port on loopback shows that the program has started."""
-        if rules.may_check_before_port(spec) or self._ports.open:
+        if rules.may_check_before_port(spec) or self._ports.open or self._ports.has_moved_to_socket:
             return True
         return bool(self._work.accepting) and not set(self._work.accepting).isdisjoint(
             self._ports.expected(spec).former

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 from enum import StrEnum
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -166,6 +167,23 @@ def expected_ports(spec: UnitSpec, place: Place, served: Served | None) -> Expec
     if served.ports and container.expose and declared and not required:
         return Expected(tuple(sorted(routed)), tuple(sorted(declared.union(served.ports))), needs_one=True)
     return Expected(tuple(sorted(routed)), tuple(sorted(required)), served.ports, streams=streams)
+
+
+def socket_folders(spec: UnitSpec) -> list[str]:
+    """Return the mount points in which a Unix socket can take the place of a port, since a proxy may share them.
+
+    No route leads to a socket, and a database opens its own before it is ready.
+    """
+    container = spec.container
+    if container is None or spec.routes or databases.written(spec):
+        return []
+    targets = (mount["Target"] for mount in container.volumes + container.mounts if mount.get("Type") != "tmpfs")
+    return [*(bind.split(":")[1] for bind in container.binds), *targets]
+
+
+def has_socket_in(folders: Collection[str], paths: Iterable[str]) -> bool:
+    """Return whether the path of a socket is in one of some folders."""
+    return any(PurePosixPath(path).is_relative_to(folder) for path in paths for folder in folders)
 
 
 def names_ports(spec: UnitSpec) -> bool:

@@ -284,6 +284,9 @@ class ContainerHandle(Handle):
     def find_ports(self, done: Callable[[tuple[int, ...] | None], None]) -> None:
         self._look(lambda pid: tuple(listeners.ports_inside(pid)), done)
 
+    def find_socket_paths(self, done: Callable[[tuple[str, ...] | None], None]) -> None:
+        self._look(listeners.socket_paths_inside, done)
+
     def measure_activity(self, done: Callable[[Activity | None], None]) -> None:
         if self._current is not None and (self._writes is None or self._writes.pid != self._current.pid):
             self._writes = VolumeWrites(self._current.pid)

@@ -7,6 +7,7 @@ container), or if the processes of the unit cannot be inspected.
 from __future__ import annotations
 
 import os
+import re
 import socket
 import struct
 from collections.abc import Collection, Iterable
@@ -25,6 +26,8 @@ _TIME_WAIT = "06"
 _RESOLVER = ip_address("127.0.0.11")
 #: The state of a UDP socket that is bound, and has no single peer.
 _UNCONNECTED = "07"
+#: A line of ``/proc/net/unix`` with the flag of a listening socket, its type, state and inode, and its path.
+_UNIX_LISTENER = re.compile(rb" 00010000 \w+ \w+ +\d+ (/.*)")
 #: The most ports of a container that are reported.
 _PORTS_MAX = 256
 
@@ -60,6 +63,15 @@ def ports_inside(pid: int) -> set[int]:
     """
     endpoints = (where.split(":") for table in ("tcp", "tcp6") for where, _ in _listeners(table, str(pid)))
     return {int(number, 16) for address, number in endpoints if not _is_loopback(address)}
+
+
+def socket_paths_inside(pid: int) -> tuple[str, ...]:
+    """Return the absolute paths of the Unix sockets that listen in the network namespace of a process."""
+    try:
+        table = Path(f"/proc/{pid}/net/unix").read_bytes()
+    except OSError:
+        return ()
+    return tuple(map(os.fsdecode, _UNIX_LISTENER.findall(table)[:_PORTS_MAX]))
 
 
 class Socket(NamedTuple):

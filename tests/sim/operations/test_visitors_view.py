@@ -6,6 +6,8 @@ import math
 
 import pytest
 
+from runners.sim.processes import SimHandle
+
 from .cluster import HOME
 from .outcomes import DEADLINE_S
 from .programs import CHECK_S, RETRIES
@@ -132,6 +134,17 @@ def test_a_service_that_a_route_needs_may_move_its_port_but_not_give_it_up(trial
     report = release(trial)
     assert (report.status, versions(trial)) == ((0, [NEW]) if port else (1, [OLD])), report.output
     assert port or ("nothing listens at port" in report.output and "serves_without" in report.output)
+
+
+@given("release-unexposed-no_fault", "release-proxy-no_fault")
+@pytest.mark.parametrize("folder", ["/sockets", "/run"], ids=["in a volume", "private"])
+def test_a_service_may_move_to_a_unix_socket_that_others_can_reach(trial, monkeypatch, folder):
+    monkeypatch.setattr(SimHandle, "find_socket_paths", lambda _, done: done((f"{folder}/web.sock",)))
+    send_visitors_away(trial)
+    trial.project.services["web"].setdefault("volumes", []).append("sockets:/sockets")
+    trial.project.set_variable("web", "PORT", 0)
+    report = release(trial)
+    assert (report.status, versions(trial)) == ((0, [NEW]) if folder == "/sockets" else (1, [OLD])), report.output
 
 
 @given("release-unexposed-no_fault")
