@@ -260,7 +260,7 @@ def test_going_forward_names_a_job_if_it_empties_its_service_again(trial, is_gat
     trial.programs.site = replace(trial.site, services=(*trial.site.services, *added))
     trial.deploy().require_success()
     trial.project.set_variable("cache", "VERSION", NEW)
-    convert_in_stages(trial, 2)
+    convert_in_stages(trial, 6)  # The first exits do not count, because the new cache may begin to migrate.
     report = release(trial)
     assert report.status == 0 and "was put back" in flat(report), report.output
     starts = [program.service.name for program in trial.programs.all if program.service in added]
