@@ -54,6 +54,19 @@ def unreturned(progress: Mapping[str, Progress]) -> list[str]:
     return [name for name, one in progress.items() if one.stage is not Stage.RETURNED]
 
 
+def may_change_services(record: AppRecord) -> bool:
+    """Whether a deployment may still replace a service. At its end, a way back only waits for the site to answer."""
+    deployment = record.deployment
+    if deployment is None:
+        return False
+    if deployment.phase is Phase.RETURNING:
+        return bool(unreturned(deployment.progress))
+    release = record.releases[-1]
+    stages = (deployment.progress.get(name) for name in deployment.waits)
+    is_done = all(one is not None and one.stage is Stage.DONE for one in stages)
+    return not (is_done and (release.restores or release.retried))
+
+
 def finish(record: AppRecord, now: float) -> AppRecord:
     """The record once its newest release has ended, whether it succeeded or was rolled back."""
     if not record.releases[-1].failure:

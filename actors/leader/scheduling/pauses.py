@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.commands import Operation
 from fleet.apps.records import APPS, AppRecord, Deployment, Phase, Progress, Stage
+from fleet.apps.release_history import may_change_services
 from fleet.apps.restore_record import RESTORES, RestoreRecord
 from fleet.deploy._overlap import in_front
 from fleet.ingress._holds import extension_of, finish_of, hold_of
@@ -168,9 +169,14 @@ def _is_due_back(view: View, spec: UnitSpec) -> bool:
     return record is not None and record.deployment is not None
 
 
-def _deployment_of(view: View, application: str) -> Deployment | None:
+def _record_of(view: View, application: str) -> AppRecord | None:
     item = view.kept(APPS, application) if application else None
-    return AppRecord.load(item.value).deployment if item is not None else None
+    return AppRecord.load(item.value) if item is not None else None
+
+
+def _deployment_of(view: View, application: str) -> Deployment | None:
+    record = _record_of(view, application)
+    return record.deployment if record is not None else None
 
 
 def _is_deploying(view: View, spec: UnitSpec) -> bool:
@@ -364,11 +370,12 @@ def _suits_clients(view: View, spec: UnitSpec, pause: Pause, state: StateRecord)
 
 def _awaits_clients(view: View, spec: UnitSpec, pause: Pause) -> bool:
     """Return whether a release may still change the clients. Held requests wait for its end, since it may go back."""
-    deployment = _deployment_of(view, spec.application)
-    if deployment is None:
+    record = _record_of(view, spec.application)
+    if record is None or record.deployment is None or not may_change_services(record):
         return False
     if pause.routes or not pause.clients:
         return True
+    deployment = record.deployment
     return not all(_is_replaced(view, client, deployment.progress.get(client)) for client in pause.clients)
 
 

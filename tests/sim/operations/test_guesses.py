@@ -147,6 +147,16 @@ def test_the_queries_of_a_program_that_has_started_do_not_extend_its_deadline(tr
     assert versions(trial) == [OLD], trial.describe()
 
 
+@given("release-proxy-other_port")
+def test_a_rollback_and_the_requests_that_are_held_for_it_do_not_wait_for_each_other(trial):
+    afflict(trial, lambda program: setattr(program, "polls_per_s", 10))
+    release(trial, "--no-block").require_success()
+    trial.world.run(DEADLINE_S + 60)
+    returned = next(one for one in trial.programs.running("web") if one.version == OLD)
+    waits = [request.waited_s for request in trial.visitors.requests if request.sent_at > returned.began]
+    assert waits and max(waits) < 10, trial.describe()
+
+
 @given("drained_release-readme-migrates")
 def test_a_drain_waits_for_a_migration_without_a_check_that_replaces_nothing(trial):
     trial.command("app", "stop", APP, "web").require_success()
