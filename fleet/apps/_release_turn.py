@@ -17,7 +17,7 @@ from ..scheduling.start_order import Instance
 from . import _predecessors, handover, readiness
 from ._excuses import Excuses
 from .parts import Seen
-from .records import AppRecord, Contents, Phase, Progress, Release, Stage
+from .records import AppRecord, Change, Contents, Phase, Progress, Release, Stage
 from .release_edits import Delete, Edit, Halt, Put, Roll, Supersede, stop_edits
 from .release_history import finish
 
@@ -195,6 +195,39 @@ class Turn:
     @cached_property
     def _excuses(self) -> Excuses:
         return Excuses(self._record, self._facts.new, self._facts.seen, self._facts.held, self._now)
+
+    def _is_optional(self, name: str) -> bool:
+        """Return whether a part is a setup job that is still being tried, and whose failure does not fail the release.
+
+        A new clone or a restore has nothing better to return to, and the job may need a network that it lacks there.
+        A later release of a clone is not to blame for an unchanged job that has failed from the start.
+        """
+        if name not in self._deployment.repeats or name in self._release.failed_setups:
+            return False
+        is_unchanged = self._release.changes[name] is Change.START
+        return self._release.is_proven or (is_unchanged and name in self._record.sealed_out)
+
+    def _require_owned(self, name: str) -> Seen:
+        """Return the state of a part. Raise :class:`ReleaseFailure` if a unit of another owner has its name."""
+        seen = self._facts.seen[name]
+        if seen.is_foreign:
+            raise ReleaseFailure(
+                name, "a unit that does not belong to the application has taken this name", Cause.COMMAND
+            )
+        return seen
+
+    def _skips_run(self, name: str) -> bool:
+        """Return whether a part is a job that gets its new file without being run.
+
+        That is so if this version of the job has been deployed before, as in a rollback or on the way forward, or if it
+        runs only when a timer or another unit starts it.
+        """
+        part = self._facts.new.parts[name]
+        is_inherited = name in self._deployment.inherited and part == self._facts.old.parts.get(name)
+        is_old = (self._release.is_proven or is_inherited) and name not in self._deployment.repeats
+        second_try = self._deployment.second_try
+        has_run = name in self._release.failed_setups or (second_try is not None and name in second_try.jobs)
+        return part.is_job and (is_old or has_run or not part.units)
 
     # -- storage that passes from one part to another ---------------------------------------------
 

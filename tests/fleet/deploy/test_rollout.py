@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 from hypothesis import given
@@ -11,6 +13,7 @@ from hypothesis import strategies as st
 
 from fleet.deploy import rollout
 from fleet.deploy.census import Census
+from fleet.deploy.migrations import Migrations
 from fleet.deploy.rollout import Phase, Policy, Target
 from fleet.records import RolloutRecord
 from fleet.unitfile._update_policy import policy
@@ -222,3 +225,28 @@ def test_an_instance_that_moves_during_a_rollback_gets_no_untried_version(works:
     assert not step.change
     step = rollout.step(step.record, targets | {"a": Target("old", works, not works)}, 10)
     assert ("c" in step.change, step.record.phase) == (works, Phase.ROLLING_BACK if works else Phase.FAILED)
+
+
+def test_a_failed_replica_turns_its_rollout_back_only_after_the_migration_of_another() -> None:
+    record = rollout.begin("old", "new", ["a", "b"], Policy(parallel=2), 1000.0)
+    record = rollout.step(record, dict.fromkeys("ab", Target("old", True)), 1000.0).record
+    failed = Target("new", False, failed=True)
+    migrating = Target("new", False, is_at_work=True, migration_end=math.inf)
+    assert rollout.step(record, {"a": migrating, "b": failed}, 1010.0).record.phase is Phase.ROLLING
+    migrated = Target("new", True, since=1020.0, migration_end=1020.0)
+    assert rollout.step(record, {"a": migrated, "b": failed}, 1021.0).record.phase is Phase.ROLLING_BACK
+
+
+def test_a_deadline_counts_anew_after_the_migration_of_another_service() -> None:
+    how = Policy(deadline=100.0)
+    record = rollout.step(
+        rollout.begin("old", "new", ["web"], how, 1000.0), {"web": Target("old", True)}, 1000.0
+    ).record
+    for now, end, phase in (
+        (1101, math.inf, Phase.ROLLING),
+        (1250, 1160, Phase.ROLLING),
+        (1261, 1160, Phase.ROLLING_BACK),
+    ):
+        migrations = partial(Migrations, [("worker", Target("new", True, migration_end=end))])
+        record = rollout.step(record, {"web": Target("new", False)}, now, migrations=migrations).record
+        assert record.phase is phase, now

@@ -83,7 +83,7 @@ def test_a_migration_runs_behind_the_page_while_its_dependents_are_stopped(site)
 
 
 def test_a_window_waits_for_a_long_grace_period(site, monkeypatch):
-    monkeypatch.setattr("fleet.apps.release.STOP_WAIT_S", 5.0)
+    monkeypatch.setattr("fleet.apps._release_preparation.STOP_WAIT_S", 5.0)
     monkeypatch.setitem(globals(), "WORKER", f"{WORKER}[Service]\nTimeoutStopSec=100\n")
     assert not site.outcome(site.texts())
     site.stage.machine(site.stage.where("shop-worker")).place.stop_s = 10

@@ -168,7 +168,7 @@ def test_a_pull_may_take_as_long_as_it_makes_progress(single: Composed, monkeypa
     def fetch(port, unit, source, done) -> None:
         world.call_later(max(0.0, began + 50 - world.now), lambda: done(""))
 
-    monkeypatch.setattr("fleet.apps.release.FETCH_S", 20.0)
+    monkeypatch.setattr("fleet.apps._release_preparation.FETCH_S", 20.0)
     monkeypatch.setattr(SimContainers, "fetch", fetch)
     monkeypatch.setattr(SimContainers, "is_pulling", lambda _: world.now < began + advances_s)
     assert (not single.up({"web": {}})) == is_live

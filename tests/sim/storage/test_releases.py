@@ -77,7 +77,7 @@ def test_a_migration_can_be_undone_after_many_attempts(
 def test_no_job_runs_without_its_snapshot_unless_that_is_declined(
     site: VolumeSite, shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fleet.apps.release.SNAPSHOT_S", 8.0)
+    monkeypatch.setattr("fleet.apps._release_preparation.SNAPSHOT_S", 8.0)
     site.enable()
     assert not shop.outcome(migrating("1", "block size=3G"))
     site.storage.is_down = True

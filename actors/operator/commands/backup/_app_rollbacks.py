@@ -1,6 +1,6 @@
 """The handlers of ``app rollback --data``, which returns an application's files and data to a moment before a release.
 
-This module takes the first two steps. The leader takes the others: see ``_restore_data`` in ``fleet/apps/release.py``,
+This module takes the first two steps. The leader takes the others: see ``fleet/apps/_release_preparation.py``,
 and ``fleet/volumes/operations.py`` for what happens to each volume.
 
 1. Find a copy of every volume from that moment: in the snapshots and kept data, or else all in one backup.

@@ -7,7 +7,7 @@
 5. It starts the application on the volume.
 
 A crash before step 2 leaves nothing. After it the next leader continues, as for a rollback with data (see
-``_restore_data`` in ``fleet/apps/release.py``). The directory is only read, so after a failure in steps 3 and 4 the
+``fleet/apps/_release_preparation.py``). The directory is only read, so after a failure in steps 3 and 4 the
 application goes on using it. After a failure in step 5 it keeps the volume, which may have newer data by then.
 """
 
