@@ -85,10 +85,11 @@ def _has_said(run, role, *texts):
     return any(text in line for line in lines for text in texts)
 
 
-#: For each test: who deploys, who judges, and how many trials run at once.
+#: For each test: who deploys, who judges, and how many trials run at once. More would keep two cores from starting a
+#: container within the short deadline.
 _SIDES = {
-    "test_compose_does_what_the_model_says": (ComposeRun, judge_compose, 6),
-    "test_argosy_ends_no_worse_than_compose": (ArgosyRun, judge_argosy, 10),
+    "test_compose_does_what_the_model_says": (ComposeRun, judge_compose, 2),
+    "test_argosy_ends_no_worse_than_compose": (ArgosyRun, judge_argosy, 6),
 }
 
 
