@@ -5,7 +5,9 @@ running the new version now. Such a release therefore *goes forward*: its servic
 to their restart policies, and become the live release whether they work or not. Nothing can swing between the versions,
 because that release is never rolled back again, except by a person.
 
-``relapses.py`` tells whether the old version is back. See docs/decisions/releases.md for the reasons.
+``relapses.py`` tells whether the old version is back.
+
+See docs/decisions/releases.md#compose-is-the-judge-of-a-release.
 """
 
 from __future__ import annotations
