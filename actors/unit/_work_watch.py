@@ -37,7 +37,7 @@ class _Wait(NamedTuple):
     """What else is known about a run that has awaited one statement for a while."""
 
     peer_ports: tuple[int, ...] = ()
-    is_for_lock: bool = False
+    is_for_lock: bool | None = None
 
 
 class Start(NamedTuple):
@@ -207,7 +207,7 @@ class WorkWatch:
     def _wait_of(self, activity: Activity | None) -> _Wait:
         if activity is None or not self._awaits_statement:
             return _Wait()
-        return _Wait(tuple(sorted(activity.peer_ports)[:_PEER_PORTS_MAX]), self._lock_wait.is_on)
+        return _Wait(tuple(sorted(activity.peer_ports)[:_PEER_PORTS_MAX]), self._lock_wait.verdict)
 
     def _stage(self, spec: UnitSpec, start: Start, answers: bool) -> Stage:
         if self._is_ready:

@@ -82,12 +82,16 @@ class Blockage:
     def _is_blocked(self, name: str, run: Run, visits: Visits) -> bool:
         """Return whether a waiting run blocks the release.
 
-        Visitors who wait decide that at once. Otherwise the run has until its deadline, and keeps the old runs after
-        that only if they serve somebody, and it is not known to wait for a lock that may be theirs.
+        Visitors who wait decide that at once. Otherwise the run has until its deadline. Then its database tells whether
+        it waits for a lock that may be theirs. If that cannot be asked, the old runs stay only if they serve somebody.
         """
-        serves_nobody = visits.unserved_s > self._parts[name].policy.deadline
-        is_locked_out = run.awaits_lock and not self._may_queue_behind_migration(name)
-        return visits.is_hanging or (self._is_overdue(name) and (serves_nobody or is_locked_out))
+        if visits.is_hanging:
+            return True
+        if not self._is_overdue(name):
+            return False
+        if run.awaits_lock is None:
+            return visits.unserved_s > self._parts[name].policy.deadline
+        return run.awaits_lock and not self._may_queue_behind_migration(name)
 
     def _may_queue_behind_migration(self, name: str) -> bool:
         """Return whether a migration that waits for no lock has run within a part's deadline.

@@ -50,6 +50,7 @@ server=$(ask postgres "
     union all select 'schema.open', count(*)::text from altered
     union all select distinct 'busy', client_port::text from altered
     union all select 'rows.open', coalesce(max(query_start)::text, '') from writers
+    union all select 'logins', sum((to_jsonb(one) ->> 'sessions')::bigint)::text from pg_stat_database one
     union all select 'writing', client_port::text from writers
     union all select 'busy', client_port::text from clients
         where state = 'active' and query_start < now() - interval '2 s'
@@ -91,7 +92,7 @@ export MYSQL_PWD
         where (state like 'Waiting for%lock' or state = 'User lock') and time >= 2;
     select 'advisory', substring_index(host, ':', -1) from information_schema.processlist
         where state = 'User lock' and time >= 2;
-    show global status where variable_name regexp
+    show global status where variable_name in ('Connections', 'Aborted_connects') or variable_name regexp
         if(version() like '%MariaDB%', '^Handler_(write|update|delete)$', '^Innodb_rows_(inserted|updated|deleted)$')"
 """
 _SCRIPTS = (
@@ -113,6 +114,10 @@ class Marks(NamedTuple):
     advisory_ports: tuple[int, ...] = ()
     #: The ports of the clients that have changed data in a transaction which has been open for some time.
     writing_ports: tuple[int, ...] = ()
+    #: The logins that it has accepted so far. PostgreSQL counts those only since version 14.
+    logins: int | None = None
+    #: The logins of one probe.
+    own_logins: int = 1
 
 
 def command_for(spec: UnitSpec) -> list[str]:
@@ -131,7 +136,17 @@ def read_marks(output: str) -> Marks | None:
     rows = {name: value for name, value in lines if name.startswith(("rows", "Handler_", "Innodb_rows_"))}
     if not schema:
         return None
-    return Marks(schema, rows, *(_ports(lines, kind) for kind in ("busy", "locked", "advisory", "writing")))
+    ports = (_ports(lines, kind) for kind in ("busy", "locked", "advisory", "writing"))
+    own_logins = 1 + sum(name == "database" for name, _ in lines)
+    return Marks(schema, rows, *ports)._replace(logins=_logins(lines), own_logins=own_logins)
+
+
+def _logins(lines: list[tuple[str, str]]) -> int | None:
+    """MariaDB and MySQL count all attempts, and those that have failed."""
+    counters = {name: int(value) for name, value in lines if re.fullmatch(r"[0-9]{1,20}", value)}
+    if "Connections" in counters:
+        return counters["Connections"] - counters.get("Aborted_connects", 0)
+    return counters.get("logins")
 
 
 def _ports(lines: list[tuple[str, str]], kind: str) -> tuple[int, ...]:
@@ -148,6 +163,10 @@ def awaits_lock(client_ports: Collection[int], changes: DataChanges) -> bool:
     return not known.isdisjoint(changes.locked_ports) if known else bool(changes.locked_ports)
 
 
+def _may_have_new_logins(before: Marks, after: Marks) -> bool:
+    return before.logins is None or after.logins is None or after.logins - before.logins > after.own_logins
+
+
 class History:
     """Compares each probe of a database with the previous one.
 
@@ -159,12 +178,14 @@ class History:
         self._schema_changed_at = 0.0
         self._is_interrupted = False
         self._row_changes: deque[bool] = deque(maxlen=_PROBES_KEPT)
+        self._new_logins: deque[bool] = deque(maxlen=_PROBES_KEPT)
         self._schema_changes: deque[bool] = deque(maxlen=2)  # A change must be reported for a whole look at a start.
 
     def begin_series(self) -> DataChanges | None:
         """Forget what was changing. Return what is known without a probe, or None if none has ever been answered."""
         self._is_interrupted = True
         self._row_changes.clear()
+        self._new_logins.clear()
         self._schema_changes.clear()
         return DataChanges(schema_changed_at=self._schema_changed_at) if self._marks is not None else None
 
@@ -177,9 +198,12 @@ class History:
         self._is_interrupted = False
         self._schema_changes.append(marks.schema != before.schema)
         self._row_changes.append(marks.rows != before.rows)
+        self._new_logins.append(_may_have_new_logins(before, marks))
+        do_rows_change = sum(self._row_changes) > 1
         return DataChanges(
             schema=any(self._schema_changes),
-            rows=sum(self._row_changes) > 1,
+            rows=do_rows_change,
+            has_no_logins=do_rows_change and sum(self._new_logins) <= 1,
             busy_ports=marks.busy_ports,
             locked_ports=marks.locked_ports,
             advisory_ports=marks.advisory_ports,

@@ -29,6 +29,12 @@ class LockWait:
     def __init__(self) -> None:
         self._first_seen_at = -math.inf
         self._last_seen_at = -math.inf
+        self._is_executing = False
+
+    @property
+    def verdict(self) -> bool | None:
+        """Whether the run's statement waits for a lock. It is None if no database that can be asked knows it."""
+        return self.is_on if self.is_on or self._is_executing else None
 
     @property
     def is_on(self) -> bool:
@@ -44,9 +50,10 @@ class LockWait:
         """Take a look. A change of the schema ends the wait, and so does a statement of the run that gets to work."""
         changes = changes or DataChanges()
         ports = activity.client_ports.values()
+        self._is_executing = not set(ports).isdisjoint(changes.busy_ports)
         if awaits_lock(ports, changes):
             if not self.is_on:
                 self._first_seen_at = now
             self._last_seen_at = now
-        elif changes.schema or not set(ports).isdisjoint(changes.busy_ports) or now - self._last_seen_at > _RETRY_S:
+        elif changes.schema or self._is_executing or now - self._last_seen_at > _RETRY_S:
             self._last_seen_at = -math.inf

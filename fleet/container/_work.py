@@ -106,12 +106,14 @@ def judge(look: Look, stage: Stage, insight: Insight) -> Verdict:
 
 
 def _may_change_rows(look: Look, stage: Stage, insight: Insight) -> bool:
-    """The database does not say whose rows change, and a refused login looks like a new client for each step."""
-    if insight.changes is None:
+    """The database does not say whose rows change. Only it can tell a refused login from a client for each step."""
+    changes = insight.changes
+    if changes is None:
         return look.queries_steadily or (look.keeps_querying and stage is not Stage.READY)
-    if stage is Stage.READY or insight.has_new_schema:
-        return insight.changes.rows and look.talks
-    return insight.changes.rows and (look.queries_steadily or look.keeps_querying)
+    may_start_clients = insight.has_new_schema and not changes.has_no_logins
+    if stage is Stage.READY or may_start_clients:
+        return changes.rows and look.talks
+    return changes.rows and (look.queries_steadily or look.keeps_querying)
 
 
 class _Connection(NamedTuple):

@@ -90,9 +90,9 @@ class Run:
     has_previous: bool = False
     #: The TCP ports on which it listens, as far as they are known.
     open_ports: tuple[int, ...] = ()
-    #: While it awaits a statement: the ports to which it is connected, and whether it is known to wait for a lock.
+    #: While it awaits a statement: the ports to which it is connected, and whether that waits for a lock, if known.
     peer_ports: tuple[int, ...] = ()
-    awaits_lock: bool = False
+    awaits_lock: bool | None = None
     #: If it fails its health check: the seconds in which that check fails as often as its ``retries`` allow.
     retries_s: float = 0.0
 

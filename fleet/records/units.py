@@ -53,6 +53,8 @@ class DataChanges(Record, frozen=True, omit_defaults=True):
 
     schema: bool = False
     rows: bool = False
+    #: Rows change although no clients keep logging in. A refused login is none.
+    has_no_logins: bool = False
     #: The ports of the clients whose statements have been running for some time.
     busy_ports: tuple[int, ...] = ()
     #: The same for the clients whose statements are waiting for a lock.
@@ -293,9 +295,9 @@ class StateRecord(Record, frozen=True, omit_defaults=True):
     shows_life: bool = False
     #: It may be waiting for a lock. Only a start at work states this.
     awaits_statement: bool | None = None
-    #: While it awaits a statement: the ports to which it is connected, and whether its database shows that it waits.
+    #: While it awaits a statement: the ports to which it is connected, and whether that waits for a lock, if known.
     peer_ports: tuple[int, ...] = ()
-    awaits_lock: bool = False
+    awaits_lock: bool | None = None
     #: Its process has exited with 0 by itself, and not because it was stopped. See ``UnitSpec.may_complete``.
     is_complete: bool = False
     #: Its movable and unnamed volumes are known to hold no data. Only a unit whose failover depends on that says so.

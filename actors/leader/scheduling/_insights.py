@@ -106,6 +106,7 @@ def _combined(reports: list[DataChanges]) -> DataChanges | None:
     return DataChanges(
         schema=any(report.schema for report in reports),
         rows=any(report.rows for report in reports),
+        has_no_logins={report.has_no_logins for report in reports if report.rows} == {True},
         busy_ports=tuple(sorted({port for report in reports for port in report.busy_ports})),
         locked_ports=tuple(sorted({port for report in reports for port in report.locked_ports})),
         advisory_ports=tuple(sorted({port for report in reports for port in report.advisory_ports})),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from fleet.container._database_probe import History, read_marks
 from fleet.records.units import DataChanges
 
@@ -43,3 +45,20 @@ def test_an_output_without_an_answer_is_no_fact() -> None:
 def test_warnings_are_skipped_and_a_local_client_has_no_port() -> None:
     marks = read_marks("mysql: Deprecated program name.\n\nschema\t7\nbusy\t40000\nbusy\tlocalhost\nbusy -1\n")
     assert (marks.schema, marks.rows, marks.busy_ports) == ({"schema": "7"}, {}, (0, 40_000))
+
+
+@pytest.mark.parametrize(
+    ("counters", "has_no_logins"),
+    [
+        (lambda probes: f"logins {2 * probes}\ndatabase shop", True),
+        (lambda probes: f"logins {3 * probes}\ndatabase shop", False),
+        (lambda probes: f"Connections\t{3 * probes}\nAborted_connects\t{2 * probes}", True),
+        (lambda probes: f"Connections\t{3 * probes}\nAborted_connects\t0", False),
+        (lambda probes: "logins", False),
+    ],
+    ids=["only its own", "clients", "refused", "accepted", "not counted"],
+)
+def test_logins_are_those_of_other_clients_that_were_accepted(counters, has_no_logins) -> None:
+    history = History()
+    changes = [history.note(read_marks(f"schema 1\nrows {count}\n{counters(count)}"), count) for count in range(5)]
+    assert changes[-1].has_no_logins is has_no_logins

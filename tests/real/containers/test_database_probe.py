@@ -64,6 +64,8 @@ class Kind(NamedTuple):
     reporting: str
     #: It takes an advisory lock, and keeps it for an hour.
     leading: str
+    #: The client's options for a user whom the server refuses.
+    stranger: list[str]
 
 
 _KINDS = {
@@ -76,6 +78,7 @@ _KINDS = {
         "begin; lock posts; select pg_sleep(3600)",
         "do $$ begin loop raise notice 'converting'; perform pg_sleep(1); end loop; end $$",
         "select pg_advisory_lock(1), pg_sleep(3600)",
+        ["-U", "nobody", "-w"],
     ),
     "mariadb": Kind(
         _MARIADB,
@@ -88,6 +91,7 @@ _KINDS = {
         "create table big engine = MyISAM select seq from seq_1_to_6000000; "
         "alter table big add digest char(64) as (sha2(repeat('x', 10000 + seq % 2), 256)) stored, algorithm = copy",
         "select get_lock('leader', 3600), sleep(3600)",
+        ["-unobody", "-pwrong"],
     ),
 }
 
@@ -105,6 +109,10 @@ class Server:
 
     def run(self, statement: str) -> bool:
         return output_of(self._engine, self._container, [*self.kind.client, statement]) is not None
+
+    def fail_to_log_in(self) -> None:
+        argv = [*self.kind.client[:-1], *self.kind.stranger, self.kind.client[-1], "select 1"]
+        assert output_of(self._engine, self._container, argv) is None
 
     def begin(self, statement: str, *more: str) -> int:
         """Start a client, and return the id of its process."""
@@ -136,7 +144,7 @@ def test_polling_and_temporary_tables_change_nothing(server) -> None:
     before = server.marks()
     assert server.run("select * from posts for update; create temporary table scratch (id integer)")
     assert server.run("create table if not exists posts (id integer)")
-    assert before is not None and server.marks() == before
+    assert before is not None and server.marks()._replace(logins=before.logins) == before
 
 
 def test_rows_and_the_schema_are_told_apart(server) -> None:
@@ -148,9 +156,20 @@ def test_rows_and_the_schema_are_told_apart(server) -> None:
     assert server.marks().schema != before.schema
 
 
+def test_only_accepted_logins_are_counted(server) -> None:
+    def logins_during(action) -> int:
+        before = server.marks()
+        action()
+        after = server.marks()
+        return after.logins - before.logins - after.own_logins
+
+    assert logins_during(lambda: [server.run("select 1") for _ in range(3)]) == 3
+    assert logins_during(lambda: [server.fail_to_log_in() for _ in range(3)]) == 0
+
+
+@pytest.mark.parametrize("server", ["postgres"], indirect=True)
 def test_a_transaction_that_has_changed_the_schema_is_busy_between_its_statements(server) -> None:
-    if server.kind is not _KINDS["postgres"]:
-        pytest.skip("MariaDB commits each change of the schema at once.")
+    """MariaDB commits each change of the schema at once."""
     assert not server.marks().busy_ports
     server.begin("begin; create table drafts (id integer)", "-c", r"\! sleep 3600")
     wait_until("the transaction to be named", lambda: (marks := server.marks()) and marks.busy_ports, look_s=1)

@@ -47,6 +47,8 @@ class Database:
         #: The statements that have changed the schema, and the rows that have been written, by whichever client.
         self.schema_changes = 0
         self.written_rows = 0
+        #: The logins that it has accepted.
+        self.logins = 0
         #: The connections whose open transactions have read the table.
         self.readers: set[Connection] = set()
         #: The connections whose ALTER TABLE waits for those. The server keeps a statement whose client has gone.

@@ -24,10 +24,13 @@ JOB = "migrate"
 BOOT_S = 2
 _MIGRATING_SERVICES = {Migrator.WEB: WEB, Migrator.WORKER: WORKER, Migrator.JOB: JOB}
 _HOLDING_SERVICES = {Holder.WEB: WEB, Holder.REPLICA: WEB, Holder.WORKER: WORKER}
-_ONE_STATEMENT = (Manner.STATEMENT, Manner.NOTICES, Manner.PROGRESS, Manner.INDEX)
+_ONE_STATEMENT = (Manner.STATEMENT, Manner.NOTICES, Manner.PROGRESS, Manner.INDEX, Manner.IMPATIENT)
 _QUICK_UPDATES_PER_S = 20
 _JOBS_PER_S = 5
 _PROGRESS_S = 5
+#: The seconds of an impatient migration's ``lock_timeout``, and those after which it tries again.
+_LOCK_TIMEOUT_S = 5
+_RETRY_S = 3
 
 #: Each ``yield`` lets a second pass.
 type Script = Iterator[None]
@@ -103,6 +106,7 @@ class Programs(programs.Programs):
             self.probes += 1
             clients = (program.connection for program in self.running() if program.connection is not None)
             lines = [f"schema {self.database.schema_changes}", f"rows {self.database.written_rows}"]
+            lines += [f"logins {self.database.logins + self.probes}"]
             lines += [f"busy {client.port}" for client in clients if client.is_pending]
             lines += [f"locked {client.port}" for client in self.database.queued + self.database.advisory_queue]
             lines += [f"writing {port}" for port in sorted(client.port for client in self.database.writers)]
@@ -139,6 +143,7 @@ class Programs(programs.Programs):
         self._disconnect(program)
 
     def _connect_to_database(self, program: Program) -> Connection:
+        self.database.logins += 1
         program.connection = Connection(f"{program.shim.unit} at {self._world.now}", 32_768 + self.all.index(program))
         return program.connection
 
@@ -190,6 +195,8 @@ class Programs(programs.Programs):
         if program.service.name == _MIGRATING_SERVICES.get(project.migrator):
             program.has_starting_page = project.port is Port.ANSWERS_503
             yield from self._migrate(program, connection)
+        elif project.meanwhile is Meanwhile.QUEUE:
+            yield from self._await_advisory_lock(connection, is_free=lambda: self.database.is_migrated)
         elif project.meanwhile is not Meanwhile.CARRY_ON:
             while not self.database.is_migrated:
                 program.has_starting_page = project.meanwhile is Meanwhile.FAIL_CHECK
@@ -214,22 +221,47 @@ class Programs(programs.Programs):
         program.is_migrating = True
         program.print("migrating")
         self._tell(program, "begins the migration")
-        if self.project.manner is not Manner.INDEX and not database.is_altered:
-            database.alter_table(connection)
-            if connection.is_pending:
-                self._tell(program, "waits for a lock, and all pages wait behind it")
-                while connection.is_pending:
-                    yield
-                self._tell(program, "gets the lock")
+        if self.project.manner is Manner.TRANSACTION:
+            database.writers.add(connection)
+        elif self.project.manner is not Manner.INDEX:
+            yield from self._alter_table(program, connection)
         if self.project.manner in _ONE_STATEMENT:
             yield from self._await_statement(connection)
         else:
             yield from self._step(program)
         database.is_migrated = True
         database.migrator = None
+        database.writers.discard(connection)
         program.is_migrating = False
         self.migrated_at = self._world.now
         self._tell(program, "has finished the migration")
+
+    def _alter_table(self, program: Program, connection: Connection) -> Script:
+        database = self.database
+        patience_s = _LOCK_TIMEOUT_S if self.project.manner is Manner.IMPATIENT else math.inf
+        while not database.is_altered:
+            database.alter_table(connection)
+            if not connection.is_pending:
+                return
+            self._tell(program, "waits for a lock, and all pages wait behind it")
+            gives_up_at = self._world.now + patience_s
+            while connection.is_pending and self._world.now < gives_up_at:
+                yield
+            if connection.is_pending:
+                database.queued.remove(connection)
+                connection.receive_answer()
+                program.print("canceling statement due to lock timeout")
+                yield from [None] * _RETRY_S
+            else:
+                self._tell(program, "gets the lock")
+
+    def _await_advisory_lock(self, connection: Connection, is_free: Callable[[], bool]) -> Script:
+        connection.send()
+        self.database.advisory_queue.append(connection)
+        while not is_free():
+            yield
+        self.database.advisory_queue.remove(connection)
+        connection.receive_answer()
 
     def _await_statement(self, connection: Connection) -> Script:
         manner = self.project.manner
@@ -250,12 +282,13 @@ class Programs(programs.Programs):
         while database.steps_done < self._steps:
             statements = _QUICK_UPDATES_PER_S if manner is Manner.QUICK else 1
             connection.ask(statements)
-            if manner in (Manner.QUICK, Manner.PACED):
+            if manner in (Manner.QUICK, Manner.PACED, Manner.TRANSACTION):
                 database.written_rows += statements
             else:
                 database.schema_changes += 1
             database.steps_done += 1
             program.closed += program.has_brief_clients
+            database.logins += program.has_brief_clients
             if manner is not Manner.QUICK:
                 program.print(f"step {database.steps_done}")
             yield
@@ -274,6 +307,8 @@ class Programs(programs.Programs):
             yield
 
     def _take_jobs(self, connection: Connection) -> Script:
+        if self.project.worker is Worker.STANDS_BY:
+            yield from self._await_advisory_lock(connection, is_free=lambda: False)
         while True:
             connection.ask(_JOBS_PER_S)
             if self.project.worker is Worker.BUSY:

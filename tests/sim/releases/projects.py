@@ -28,7 +28,7 @@ class Migrator(Enum):
 
 
 class Manner(Enum):
-    """How it migrates. All but ``INDEX`` begin with a quick ALTER TABLE of the table that the pages read."""
+    """How it migrates. All but ``INDEX`` and ``TRANSACTION`` begin with a quick ALTER TABLE of what the pages read."""
 
     NONE = "none"
     #: One long statement, during which the database sends nothing.
@@ -47,6 +47,10 @@ class Manner(Enum):
     TABLES = "tables"
     #: One CREATE TABLE a second, each by a new client.
     CLIENTS = "clients"
+    #: Its ALTER TABLE has a ``lock_timeout``, and is repeated until it gets its lock. One long statement follows.
+    IMPATIENT = "impatient"
+    #: One update of rows a second, all in one transaction of PostgreSQL.
+    TRANSACTION = "transaction"
 
 
 class Length(Enum):
@@ -89,6 +93,8 @@ class Meanwhile(Enum):
     WAIT = "wait"
     #: The worker waits likewise, and names the migrating service in ``depends_on``.
     DEPEND = "depend"
+    #: They would migrate too, and wait for the advisory lock by which the migration tool takes turns.
+    QUEUE = "queue"
     EXIT = "exit"
     #: They wait and fail their health check, which the worker has only here. ``web`` answers with 503.
     FAIL_CHECK = "failcheck"
@@ -101,6 +107,8 @@ class Worker(Enum):
     POLLS = "polls"
     #: It does five jobs a second, and each writes a row.
     BUSY = "busy"
+    #: It is a spare scheduler, and waits for good for the advisory lock that the active one holds.
+    STANDS_BY = "standby"
 
 
 class Afterwards(Enum):
@@ -183,7 +191,8 @@ class Project:
         """The databases that can do what this project does."""
         if self.manner is Manner.PROGRESS:
             return ("mariadb",)
-        return ("postgres",) if self.manner in (Manner.NOTICES, Manner.INDEX) else ("postgres", "mariadb")
+        needs_postgres = self.manner in (Manner.NOTICES, Manner.INDEX, Manner.TRANSACTION)
+        return ("postgres",) if needs_postgres else ("postgres", "mariadb")
 
     def migration_s(self, deadline_s: float = DEADLINE_S) -> float:
         return _BRIEF_S if self.length is Length.BRIEF else _DEADLINES[self.length] * deadline_s
@@ -210,11 +219,17 @@ LEFT_OUT: dict[str, Callable[[Project], bool]] = {
     "The worker cannot depend on itself.": lambda one: (
         one.migrator is Migrator.WORKER and one.meanwhile is Meanwhile.DEPEND
     ),
-    "A transaction that has only read a table does not hold up CREATE INDEX CONCURRENTLY.": lambda one: (
-        one.manner is Manner.INDEX and one.holder is not Holder.NOBODY
+    "A transaction that has only read a table holds up nothing but its ALTER TABLE.": lambda one: (
+        one.manner in (Manner.INDEX, Manner.TRANSACTION) and one.holder is not Holder.NOBODY
+    ),
+    "Without a lock in its way, an impatient migration is one long statement.": lambda one: (
+        one.manner is Manner.IMPATIENT and one.holder is Holder.NOBODY
+    ),
+    "CREATE INDEX CONCURRENTLY never ends beside a statement that waits for a lock, also under Compose.": lambda one: (
+        one.manner is Manner.INDEX and (one.meanwhile is Meanwhile.QUEUE or one.worker is Worker.STANDS_BY)
     ),
     "Updates of rows look like a worker's jobs, so they get three deadlines. This is worse than Compose.": lambda one: (
-        one.manner in (Manner.QUICK, Manner.PACED) and one.length is Length.HUGE
+        one.manner in (Manner.QUICK, Manner.PACED, Manner.TRANSACTION) and one.length is Length.HUGE
     ),
 }
 
@@ -237,7 +252,7 @@ def _tuples(project: Project, size: int) -> set[tuple[str, ...]]:
 
 
 def sample(seed: int, count: int) -> list[Project]:
-    """Return projects that have every value of each choice, if there are ten or more, and as many pairs as possible."""
+    """Return projects that have every value of each choice, if there are twelve or more, and as many pairs as possible."""
     chance = random.Random(seed)
     projects = all_projects()
     unmigrated = [project for project in projects if not project.migrates]  # These are too few to be drawn by chance.

@@ -12,7 +12,7 @@ from .programs import WEB
 from .projects import CASES, CHOICES, DEADLINE_S, Project, covering, sample, why_left_out
 from .trial import SHORT_DEADLINE_S
 
-_SAMPLE = 10
+_SAMPLE = 12
 #: The projects are generated only when a test needs them, so the tests are numbered.
 _PARTS = 40
 

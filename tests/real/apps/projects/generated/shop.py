@@ -19,6 +19,9 @@ SECONDS = float(os.environ["MIGRATION_S"])
 PASSWORD = os.environ["DATABASE_PASSWORD"]
 IS_POSTGRES = os.environ["ENGINE"] == "postgres"
 POOL_SIZE = 5
+#: The numbers of two advisory locks.
+MIGRATION_LOCK = 1
+SCHEDULER_LOCK = 2
 
 if IS_POSTGRES:
     import psycopg2 as driver
@@ -105,6 +108,12 @@ def update_rows(connection, pause_s):
         run(connection, f"update batches set id = {number}")
 
 
+def update_rows_in_one_transaction(connection):
+    run(connection, "begin")
+    update_rows(connection, 1)
+    run(connection, "commit")
+
+
 def create_tables(connection):
     for number in steps(1):
         run(connection, f"create table tenant{number} (id integer)")
@@ -129,7 +138,28 @@ MANNERS = {
     "paced": lambda connection: update_rows(connection, 1),
     "tables": create_tables,
     "clients": create_tables_with_clients,
+    "impatient": send_statement,
+    "transaction": update_rows_in_one_transaction,
 }
+
+
+def alter_table(connection):
+    if chose("MANNER", "impatient"):
+        run(connection, "set lock_timeout = '5s'" if IS_POSTGRES else "set lock_wait_timeout = 5")
+    while True:
+        try:
+            run(connection, "alter table posts add column title text")
+            return
+        except driver.OperationalError as error:
+            if "timeout" not in str(error):
+                raise
+            say("the lock has timed out")
+            time.sleep(3)
+
+
+def take_advisory_lock(connection, number):
+    """Wait for a lock, which lasts until the connection is closed."""
+    run(connection, f"select pg_advisory_lock({number})" if IS_POSTGRES else f"select get_lock('{number}', 86400)")
 
 
 def migrate():
@@ -139,14 +169,25 @@ def migrate():
         connection.close()
         return
     say("the migration begins")
-    if not chose("MANNER", "index"):
-        run(connection, "alter table posts add column title text")
+    if not chose("MANNER", "index", "transaction"):
+        alter_table(connection)
     run(connection, "update migration set state = 'altered'")
     say("the schema has changed")
     MANNERS[os.environ["MANNER"]](connection)
     with closing(connect()) as last:
         run(last, "update migration set state = 'done'")
     say("the migration has ended")
+
+
+def take_turns(action):
+    with closing(connect()) as connection:
+        take_advisory_lock(connection, MIGRATION_LOCK)
+        return action(connection)
+
+
+def queue_for_migration():
+    while take_turns(state_of_migration) != "done":
+        time.sleep(1)
 
 
 def await_migration(exits=False):
@@ -226,8 +267,13 @@ def start_old_version():
 
 def start_new_version():
     if chose("MIGRATOR", "job" if SERVICE == "migrate" else SERVICE):
-        migrate()
+        if chose("MEANWHILE", "queue"):
+            take_turns(lambda _: migrate())
+        else:
+            migrate()
         await_migration()  # Another replica may be migrating.
+    elif chose("MEANWHILE", "queue"):
+        queue_for_migration()
     elif not chose("MEANWHILE", "carryon"):
         await_migration(exits=chose("MEANWHILE", "exit"))
     if SERVICE == "web" and not chose("AFTERWARDS", "works"):
@@ -251,6 +297,10 @@ def fail():
 
 def work():
     connection = connect()
+    if chose("WORKER", "standby"):
+        active = connect()  # It stands for the scheduler that has the lock.
+        take_advisory_lock(active, SCHEDULER_LOCK)
+        take_advisory_lock(connection, SCHEDULER_LOCK)
     statement = "insert into jobs values (1)" if chose("WORKER", "busy") else "select id from jobs where id = 0"
     while True:
         run(connection, statement)
