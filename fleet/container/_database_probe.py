@@ -136,9 +136,16 @@ def read_marks(output: str) -> Marks | None:
     rows = {name: value for name, value in lines if name.startswith(("rows", "Handler_", "Innodb_rows_"))}
     if not schema:
         return None
-    ports = (_ports(lines, kind) for kind in ("busy", "locked", "advisory", "writing"))
-    own_logins = 1 + sum(name == "database" for name, _ in lines)
-    return Marks(schema, rows, *ports)._replace(logins=_logins(lines), own_logins=own_logins)
+    return Marks(
+        schema=schema,
+        rows=rows,
+        busy_ports=_ports(lines, "busy"),
+        locked_ports=_ports(lines, "locked"),
+        advisory_ports=_ports(lines, "advisory"),
+        writing_ports=_ports(lines, "writing"),
+        logins=_logins(lines),
+        own_logins=1 + sum(name == "database" for name, _ in lines),
+    )
 
 
 def _logins(lines: list[tuple[str, str]]) -> int | None:
