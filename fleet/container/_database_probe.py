@@ -164,10 +164,12 @@ def _ports(lines: list[tuple[str, str]], kind: str) -> tuple[int, ...]:
 def awaits_lock(client_ports: Collection[int], changes: DataChanges) -> bool:
     """Return whether a program with these ports waits for a lock.
 
-    The database knows none of them if a pooler is in between. Any client's wait may then be the program's.
+    The database knows none of them if a pooler is in between. Any client's wait may then be the program's, except one
+    for an advisory lock: spare schedulers wait for those all the time.
     """
-    known = set(client_ports).intersection((*changes.busy_ports, *changes.locked_ports))
-    return not known.isdisjoint(changes.locked_ports) if known else bool(changes.locked_ports)
+    if known := set(client_ports).intersection((*changes.busy_ports, *changes.locked_ports)):
+        return not known.isdisjoint(changes.locked_ports)
+    return not set(changes.locked_ports).issubset(changes.advisory_ports)
 
 
 def _may_have_new_logins(before: Marks, after: Marks) -> bool:

@@ -20,7 +20,8 @@ def without_standby(activity: Activity, changes: DataChanges | None) -> Activity
     if changes is None:
         return activity
     waiting = {name for name, port in activity.client_ports.items() if port in changes.advisory_ports}
-    return activity._replace(connections=activity.connections - waiting)
+    other_ports = {name: port for name, port in activity.client_ports.items() if name not in waiting}
+    return activity._replace(connections=activity.connections - waiting, client_ports=other_ports)
 
 
 class LockWait:

@@ -15,6 +15,7 @@ from fleet.container._database_probe import History, awaits_lock, read_marks
         pytest.param("busy 40000\nbusy 50000\nlocked 50000", False, id="another client waits for it"),
         pytest.param("busy 50000\nlocked 50000", True, id="a pooler's statement waits"),
         pytest.param("busy 50000", False, id="a pooler's statement runs"),
+        pytest.param("busy 50000\nlocked 50000\nadvisory 50000", False, id="a spare scheduler waits"),
     ],
 )
 def test_only_its_own_wait_counts_if_the_database_knows_its_port(output, expected) -> None:

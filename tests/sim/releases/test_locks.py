@@ -14,6 +14,10 @@ _PROJECTS = {
         "nobody-none-none-portless-unlocked-carryon-standby-exits-tolerant-stopfirst-pages",
         "nobody-none-none-portless-unlocked-carryon-standby-hangs-tolerant-stopfirst-pages",
     ),
+    "a spare scheduler's wait for its lock stops no site": (
+        "job-quick-long-portless-unlocked-carryon-standby-exits-lockedout-stopfirst-static",
+        "worker-transaction-long-portless-unlocked-queue-standby-retries-refuses-startfirst-static",
+    ),
     "the loser of a race for the migration stops no site": (
         "web-statement-long-closed-unlocked-queue-polls-works-tolerant-startfirst-pages",
         "worker-statement-long-portless-unlocked-queue-polls-works-tolerant-startfirst-pages",
