@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from fleet.apps.records import APPS, AppRecord, Phase
 from fleet.deploy.arrivals import Arrival, Findings
 from fleet.records.machines import DrainImages
 from fleet.scheduling import movable_volumes as movable
@@ -22,6 +23,7 @@ from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import view_of
 from ..secret_users import missing_secrets
+from .app_records import unit_states
 
 #: The most refusals that a message names for one unit.
 REFUSALS_SHOWN = 3
@@ -37,6 +39,26 @@ def drain_images(fleet: FleetMirror, machine: str) -> DrainImages:
 def held_by_images(images: DrainImages, units: Collection[str]) -> dict[str, str]:
     """Return the reason for each of these units that keeps running while it waits for its image."""
     return {unit: f"keeps running, because {why}" for unit, why in images.waiting.items() if unit in units}
+
+
+def held_by_releases(fleet: FleetMirror, machine: str) -> dict[str, str]:
+    """Return the reason for each unit of a machine whose release waits for a new version that does not work."""
+    states = unit_states(fleet)
+    units = [unit for unit in sorted(units_left(fleet, machine)) if unit in states.stored]
+    awaited = {name: _awaited_by_release(fleet, name) for name in set(map(states.owner, units)) if name}
+    return {unit: why for unit in units if (why := awaited.get(states.owner(unit)))}
+
+
+def _awaited_by_release(fleet: FleetMirror, application: str) -> str:
+    record = fleet.find(AppRecord, APPS, application)
+    if record is None or record.deployment is None or record.deployment.phase is not Phase.ROLLING:
+        return ""
+    seen = unit_states(fleet).seen(application, record.deployment.progress)
+    unwell = ((unit, run) for part in seen.values() for unit, run in part.runs.items() if not run.state.well)
+    for unit, run in sorted(unwell, key=lambda pair: pair[1].is_held):  # A held unit only waits for another one.
+        release = f"release {record.releases[-1].number} of {application}"
+        return f"waits for {release}, in which {unit} is not ready ({run.state.reason})"
+    return ""
 
 
 def is_occupied(fleet: FleetMirror, machine: str) -> bool:

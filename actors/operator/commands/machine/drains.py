@@ -22,6 +22,7 @@ from ..._state.drains import (
     describe_arrivals,
     drain_images,
     held_by_images,
+    held_by_releases,
     is_occupied,
     moving_volumes,
     stranded,
@@ -106,7 +107,7 @@ async def _wait_until_empty(call: Call, machine: str, revision: int, watch: Drai
         if down := [failure for failure in watch.failures if failure.is_hopeless]:
             raise Failed(_not_working(fleet, machine, down))
         if began >= watch.deadline:
-            staying = held_by_images(images, images.waiting) | staying
+            staying = held_by_releases(fleet, machine) | held_by_images(images, images.waiting) | staying
             raise ReplicaError(TIMED_OUT, _still_draining(fleet, machine, staying, watch.awaited_starts))
         if order is not None and call.wall() >= order.deadline:
             staying = {}  # They are being stopped.
