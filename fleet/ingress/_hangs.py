@@ -132,11 +132,14 @@ class _Streak:
 class _Route:
     """Follows one route on one ingress. Its first load shows what was usual before the release."""
 
-    def __init__(self, usual: Load) -> None:
+    def __init__(self, usual: Load, now: float) -> None:
         #: Whether an instance has given a server error between the last two loads.
         self.has_erred = False
         self._usual = usual
         self._seconds = HANG_S * LONG_POLL_FACTOR if usual.is_slow else HANG_S
+        # The requests that have failed or were given up, even if that was usual. A reset of the counters keeps them.
+        self._unanswered = _Streak(self._seconds)
+        self._noted_at = now
         self._begin(usual)
 
     @property
@@ -154,12 +157,13 @@ class _Route:
         self._readings: deque[_Reading] = deque()
         self._failed = _Streak(self._seconds)
         self._lost = _Streak(self._seconds)  # These have failed, or their visitors have left.
-        self._unanswered = _Streak(self._seconds)  # The same, even if that was usual.
 
     def note(self, load: Load, now: float) -> bool:
         """Take the next load, and return whether a visitor has been served since the previous one."""
         self.has_erred = load.errors > self._last.errors
+        self._noted_at = now
         if load.requests < self._last.requests:  # A reload, or the end of an instance, has reset the counters.
+            self._unanswered.add(max(0, self._last.waiting - load.waiting), now)
             self._begin(load)
             return False
         before = self._last
@@ -176,9 +180,17 @@ class _Route:
         self._unanswered.add(errors + given_up, now)
         return load.successes - load.client_errors > before.successes - before.client_errors
 
+    def is_current(self, now: float) -> bool:
+        """Return whether its last load still counts. A busy ingress misses a question now and then."""
+        return now - self._noted_at < HANG_S
+
+    def waiting(self) -> int:
+        """Return the number of requests that are waiting for an instance or for its response."""
+        return self._last.waiting + self._last.held
+
     def unanswered(self) -> int:
         """Return the number of requests that are waiting, or have just failed."""
-        return self._last.waiting + self._last.held + self._unanswered.recent()
+        return self.waiting() + self._unanswered.recent()
 
     def suffering(self) -> int:
         """Return the number of requests that have waited or failed for some seconds."""
@@ -221,6 +233,10 @@ class Visits(NamedTuple):
     patience_s: float = 0.0
     #: The requests that are waiting, or have failed within that time.
     unanswered: int = 0
+    #: Those of them that are waiting.
+    waiting: int = 0
+    #: A new leader has yet to hear from an ingress.
+    is_unknown: bool = False
     #: It was failing before the release, and has served nobody since.
     was_down: bool = False
     #: A route gives only errors, but no path that fails is known to have worked before.
@@ -228,23 +244,26 @@ class Visits(NamedTuple):
 
 
 class Site:
-    """Follows the routes of an application from before its release starts anything."""
+    """Follows the routes of an application from before its release starts anything, unless ``is_taken_over``."""
 
-    def __init__(self, now: float) -> None:
+    def __init__(self, now: float, is_taken_over: bool = False) -> None:
         self.lapses = Lapses(HANG_S)
         self._routes: dict[tuple[str, str], _Route] = {}
         self._suffering = 0
-        self._unanswered = 0
+        self._is_taken_over = is_taken_over
         self._began = now
         self._served_at = now
         self._resumed_at = -math.inf
 
     def note(self, loads: Mapping[tuple[str, str], Load], now: float) -> None:
         """Take the loads, by ingress and route. An ingress that has not answered is no evidence."""
+        if self._is_unknown(now) and loads:
+            self._began = now
+            self._served_at = now
         served = set()
         for key, load in loads.items():
             if key not in self._routes:
-                self._routes[key] = _Route(load)
+                self._routes[key] = _Route(load, now)
             elif self._routes[key].note(load, now):
                 if now - self._served_at >= self._routes[key].patience_s:
                     self._resumed_at = now
@@ -252,12 +271,17 @@ class Site:
                 served.add(key[1])
         self.lapses.note(served, (key[1] for key in loads if self._routes[key].has_erred), now)
         self._suffering = sum(self._routes[key].suffering() for key in loads)
-        self._unanswered = sum(self._routes[key].unanswered() for key in loads)
+
+    def _is_unknown(self, now: float) -> bool:
+        return self._is_taken_over and not self._routes and now - self._began < HANG_S
 
     def visits(self, now: float) -> Visits:
         """Return the verdict on the loads so far."""
         routes = self._routes.values()
+        current = [route for route in routes if route.is_current(now)]
         lapses = self.lapses.found(now)
+        # After a takeover, the first loads already show what the release has done. A lapse proves that it had worked.
+        was_failing = not lapses and any(route.was_failing for route in routes)
         return Visits(
             is_hanging=self._suffering >= REQUESTS_MIN,
             unserved_s=now - self._served_at,
@@ -265,7 +289,9 @@ class Site:
             lapses=lapses,
             watched_s=now - self._began,
             patience_s=max((route.patience_s for route in routes), default=0.0),
-            unanswered=self._unanswered,
-            was_down=self._served_at == self._began and any(route.was_failing for route in routes),
+            unanswered=sum(route.unanswered() for route in current),
+            waiting=sum(route.waiting() for route in current),
+            is_unknown=self._is_unknown(now),
+            was_down=self._served_at == self._began and was_failing,
             has_only_doubtful_errors=bool(self.lapses.suspects()) and not lapses,
         )

@@ -25,20 +25,23 @@ _SEARCH_S = 5.0
 
 
 class HangingSites:
-    """Follows the sites of all releases during one term."""
+    """Follows the sites of all releases during one term, which has begun at ``since`` in seconds since 1970."""
 
-    def __init__(self, actor: StoreClient, router: Router, here: str) -> None:
+    def __init__(self, actor: StoreClient, router: Router, here: str, since: float) -> None:
         self._actor = actor
         self._router = router
         self._here = here
+        self._since = since
         self._sites: dict[tuple[str, float], Site] = {}
+        self._has_polled = False
         self._due_at = 0.0
         # When the log of each route was last searched, if that was a short while ago.
         self._searched_at: dict[str, float] = {}
 
     async def poll(self, releases: Collection[tuple[str, float]]) -> None:
         """Follow these releases from now on. Each is given by its application and the time at which it began."""
-        self._sites = {release: self._sites.get(release) or Site(self._actor.now()) for release in sorted(releases)}
+        self._sites = {release: self._site_of(*release) for release in sorted(releases)}
+        self._has_polled = True
         if not releases or self._actor.now() < self._due_at:
             return
         self._due_at = self._actor.now() + _POLL_S
@@ -47,6 +50,9 @@ class HangingSites:
             loads = await self._ask(machines, application)
             site.note(loads, self._actor.now())
             await self._examine_errors(machines, site, began)
+
+    def _site_of(self, application: str, began: float) -> Site:
+        return self._sites.get((application, began)) or Site(self._actor.now(), is_taken_over=began < self._since)
 
     async def _examine_errors(self, machines: list[str], site: Site, began: float) -> None:
         """Find out whether a route that gives only errors has worked before. Each poll searches for at most one."""
@@ -82,5 +88,6 @@ class HangingSites:
 
     def visits(self, application: str, began: float) -> Visits:
         """Return how the visitors of a release's application are faring."""
-        site = self._sites.get((application, began))
-        return site.visits(self._actor.now()) if site is not None else Visits()
+        if self._has_polled and (application, began) not in self._sites:
+            return Visits()
+        return self._site_of(application, began).visits(self._actor.now())

@@ -154,7 +154,7 @@ class Releases(IndexedActor):
         # The routed ports of the releases that wait for nothing else, by application and the release's start time.
         self._open_ports: dict[tuple[str, float], OpenPorts] = {}
         # What the ingresses say about the visitors of those applications.
-        self._hanging_sites = HangingSites(self, self._router, self._machine)
+        self._hanging_sites = HangingSites(self, self._router, self._machine, self._ports.clock.wall())
         # The unplaced units that wait for a machine or a volume to come back. They fail only at their deadline.
         self._stranded: set[str] = set()
         # The units that are still on a machine that they have to leave.

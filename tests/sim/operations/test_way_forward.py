@@ -295,3 +295,18 @@ def test_an_old_version_may_exit_until_a_service_is_back_that_it_does_not_declar
     at_starts(trial, "web", OLD, start_slowly)
     exit_at_start(trial, "nginx", OLD, is_backend_away)
     assert_rolled_back(trial, release(trial))
+
+
+@given("release-readme-no_fault")
+def test_a_new_leader_goes_on_judging_a_site_that_fails_after_its_rollback(trial):
+    [old] = trial.programs.running("web")
+    old.errs = lambda: bool(trial.new_programs)
+    exit_at_start(trial, "web", NEW, lambda: len(trial.new_programs) <= 6)
+    release(trial, "--no-block").require_success()
+    trial.world.run_until(lambda: len(trial.new_programs) == 6, 120)
+    trial.world.run(5)
+    leader = trial.cluster.fleet.leader()
+    leader.crash(power=False)
+    leader.start()
+    trial.world.run(90)
+    assert_serves(trial, NEW)
