@@ -21,6 +21,8 @@ CASES = {
     "a migration waits for the old version": "release-readme-awaits_lock",
     "a drain cuts off a migration": "drained_release-proxy-migrates",
     "a drain starts an old replica": "drained_release-replicas-no_fault",
+    "a drain gives a hanging start a second deadline": "drained_release-proxy-idle_pool",
+    "a drain does not name the release that it waits for": "drained_release-readme-never_listens",
     "an idle pool keeps a site down": "release-proxy-idle_pool",
     "a release goes live on loopback": "release-unexposed-on_loopback",
     "a proxy meets both versions of a service that gains replicas": "new_replicas-unexposed-no_fault",

@@ -86,7 +86,10 @@ def _drain_during_release(trial: Trial) -> Report:
     trial.wait_until(lambda: trial.new_programs, 60)
     if trial.new_programs[0].activity:
         trial.world.run(60)
-    return trial.command("machine", "drain", HOME)
+    report = trial.command("machine", "drain", HOME)
+    if trial.case.condition.is_fatal:  # The release goes on, and may give a start three deadlines.
+        trial.wait_until(lambda: trial.cluster.ask("app.releases", {"name": APP})[-1]["state"] == "failed", 900)
+    return report
 
 
 def _is_released_elsewhere(trial: Trial) -> bool:
@@ -217,6 +220,9 @@ OPERATIONS = (
             "migrates",
             "exits_at_once",
             "exits_after_5s",
+            "never_listens",
+            "retries",
+            "idle_pool",
             "awaits_lock",
             "old_exits",
             "leader_lost",
