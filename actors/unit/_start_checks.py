@@ -53,6 +53,8 @@ class StartChecks:
         self._passes_since: float | None = None
         # It has been found to listen in the wrong place, which no sign of life excuses.
         self._is_unreachable = False
+        # The engine calls it unhealthy.
+        self._is_unhealthy = False
         # It grows when checks begin and end. The results of an earlier round are ignored.
         self._round = 0
 
@@ -115,6 +117,7 @@ class StartChecks:
     def on_engine_check(self, spec: UnitSpec, status: str) -> bool:
         """Take a status of the engine, and return whether it counts. "starting" is outdated once a check has passed."""
         awaited = self._workload.notes.awaited
+        self._is_unhealthy = status == "unhealthy"
         if status == "starting":
             has_extra_checks = rules.check_pause(spec, 0.0, self._served() is not None) is not None
             if awaited not in (Awaited.CHECK, Awaited.ENGINE) and has_extra_checks:
@@ -137,6 +140,7 @@ class StartChecks:
         self._spec = None
         self._passes_since = None
         self._is_unreachable = False
+        self._is_unhealthy = False
         self._ports.cancel()
         self._work.cancel()
 
@@ -164,9 +168,14 @@ class StartChecks:
         return self._work.shown(state)
 
     def serving_ports(self) -> tuple[int, ...]:
-        """Return the open ports of a run that would be ready if it had all of its ports, and otherwise none."""
+        """Return the open ports of a run that is not ready, but may serve where no other instance does.
+
+        Either it only lacks some of its ports, or it is unhealthy and has no predecessor to return to.
+        """
         is_lacking = self._passes_since is not None or self._workload.notes.awaited == Awaited.PORT
-        return self._ports.open if self._spec is not None and is_lacking else ()
+        served = self._served()
+        is_last_resort = self._is_unhealthy and served is not None and served.is_last_resort
+        return self._ports.open if self._spec is not None and (is_lacking or is_last_resort) else ()
 
     def _begin(self, spec: UnitSpec, awaited: Awaited) -> None:
         self._round += 1

@@ -46,6 +46,8 @@ class Served(Record, frozen=True, omit_defaults=True):
     ports: tuple[int, ...] = ()
     #: The successor is waited for, but may lack even the ports that it declares.
     is_optional: bool = False
+    #: No predecessor can come back, so the successor gets the visitors even if it fails its check.
+    is_last_resort: bool = False
 
 
 class DataChanges(Record, frozen=True, omit_defaults=True):

@@ -310,3 +310,15 @@ def test_a_new_leader_goes_on_judging_a_site_that_fails_after_its_rollback(trial
     leader.start()
     trial.world.run(90)
     assert_serves(trial, NEW)
+
+
+@given("release-fragile-no_fault")
+def test_a_version_that_has_gone_forward_gets_visitors_although_its_check_is_broken(trial):
+    """Its image lacks the program of the check. Compose sends it visitors all the same."""
+    trial.project.services["app"]["deploy"]["update_config"] = {"order": "stop-first"}
+    at_starts(trial, "app", NEW, lambda program: setattr(program, "fails_check", True))
+    exit_at_start(trial, "app", OLD)
+    report = release(trial)
+    assert report.status and "was put back" in flat(report), report.output
+    assert_serves(trial, NEW)
+    assert [severity for severity, _ in alerts(trial)] == ["critical"]

@@ -212,7 +212,7 @@ def _row(
             if endpoint.fallback_for and record.options.fails_open:
                 problems.append(f"{endpoint.unit} fails its health check, and serves only because of fail-open")
             elif endpoint.fallback_for:
-                problems.append(f"{endpoint.unit} is not ready, because a port is closed or its check times out")
+                problems.append(f"{endpoint.unit} is not ready, because a port is closed or its check does not pass")
             if found is None:
                 problems.append(
                     f"{endpoint.unit} is unreachable: add PublishPort=, or run 'argosy network enable' and restart it"
