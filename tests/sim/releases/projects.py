@@ -241,8 +241,8 @@ def why_left_out(project: Project) -> str:
 
 @cache
 def all_projects() -> tuple[Project, ...]:
-    migrations = [first for first in product(*CHOICES[:4]) if not why_left_out(Project(*first))]
-    projects = (Project(*first, *rest) for first in migrations for rest in product(*CHOICES[4:]))
+    migrations = [first for first in product(*CHOICES[:5]) if not why_left_out(Project(*first))]
+    projects = (Project(*first, *rest) for first in migrations for rest in product(*CHOICES[5:]))
     return tuple(project for project in projects if not why_left_out(project))
 
 
