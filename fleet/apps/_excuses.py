@@ -32,7 +32,8 @@ class Excuses:
         self, record: AppRecord, new: Contents, seen: Mapping[str, Seen], held: Collection[str], now: float
     ) -> None:
         assert record.deployment is not None
-        self.migrations = migrations_in(seen)
+        # A failure on the way forward stops nothing, and waiting for its verdict would only refuse the next deployment.
+        self.migrations = migrations_in({} if record.releases[-1].retried else seen)
         self.opening_times = opening_times(record, new, seen, now)
         self._deployment = record.deployment
         self._changes = record.releases[-1].changes

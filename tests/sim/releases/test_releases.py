@@ -8,9 +8,9 @@ import pytest
 
 from ..operations.project import Project as ComposeFile
 from .judge import judge_release
-from .programs import WEB
+from .programs import WEB, WORKER
 from .projects import CASES, CHOICES, DEADLINE_S, Project, covering, sample, why_left_out
-from .trial import SHORT_DEADLINE_S
+from .trial import SHORT_DEADLINE_S, open_trial
 
 _SAMPLE = 12
 #: The projects are generated only when a test needs them, so the tests are numbered.
@@ -69,3 +69,13 @@ def test_a_busy_worker_of_the_previous_release_delays_no_rollback(monkeypatch, t
     monkeypatch.setattr(ComposeFile, "set_variable", change_only_web)
     project = CASES["broken-beside-busy-worker"]
     _require_good_ends([project], tmp_path, DEADLINE_S)
+
+
+def test_a_busy_worker_does_not_hold_up_a_release_that_has_gone_forward(tmp_path):
+    """Until that release has ended, the deployment that would repair the site is refused."""
+    project = Project.parse("job-statement-brief-portless-unlocked-carryon-busy-exits-refuses-stopfirst-pages")
+    with open_trial(project, tmp_path, SHORT_DEADLINE_S) as trial:
+        trial.release(is_good=lambda: True)
+        put_back_at = trial.programs.running(WORKER)[0].began
+        ended_at = trial.releases()[-1]["ended"] - trial.cluster.clock.time() + trial.world.now
+        assert trial.releases()[-1]["relapse"] and ended_at - put_back_at < SHORT_DEADLINE_S, trial.timeline()
