@@ -321,6 +321,8 @@ class Rollouts(IndexedActor):
         now = self._ports.clock.wall()
         surge = {unit: self._unit_state(unit) for unit in surge_names(name, record) if unit in stored}
         contents = self._contents_by_hash(stored, name)
+        if record.goal not in contents:
+            return []  # The mirror of the versions lags behind that of the rollouts.
         images = None
         if targets.fetches is not None:
             images = targets.images(partial(self._pull_image, targets.fetches, name, record, contents[record.new]))
