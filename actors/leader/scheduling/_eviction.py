@@ -219,7 +219,8 @@ def _awaited_turn(turn: Pass, request: Eviction, spec: UnitSpec) -> str:
             return "its machine is checking whether it has written to a file"
     if request.urgency is Urgency.OPTIONAL and view.units[spec.name.full].previous is not None:
         return "its new version is on trial"
-    if request.urgency is Urgency.OPTIONAL and is_being_updated(view, spec):
+    is_start_given_up = is_reboot_forced(view, request.machine) and not view.is_well(spec.name.full)
+    if request.urgency is Urgency.OPTIONAL and is_being_updated(view, spec) and not is_start_given_up:
         # An old version must not start again behind the new one, and a new one may have no deadline left for a move.
         return "a release is updating its service"
     if request.urgency is Urgency.OPTIONAL and pauses.awaits_chain(view, spec.name.full, turn.paused):
