@@ -97,7 +97,8 @@ class Comeback:
         has_data = any(one.writes for one in self._seen.values())
         for name, unit, run in self._old_runs():
             part = self._parts[name]
-            is_closed = not set(self._worked.get(name, Served()).routes).isdisjoint(run.closed_routes or ())
+            routes = set(self._worked.get(name, Served()).routes)
+            is_closed = bool(routes) and routes.issubset(run.closed_routes or ())  # One may be an ended setup page.
             if run.state.well and not is_closed:
                 if _is_new(run, part, has_data, self._now) and self._waited_s(name) < WATCH_S:
                     yield None

@@ -322,3 +322,14 @@ def test_a_version_that_has_gone_forward_gets_visitors_although_its_check_is_bro
     assert report.status and "was put back" in flat(report), report.output
     assert_serves(trial, NEW)
     assert [severity for severity, _ in alerts(trial)] == ["critical"]
+
+
+@given("release-two_routes-no_fault")
+def test_an_old_version_that_serves_one_of_its_routes_has_come_back(trial):
+    """Its second port, such as that of a setup page, stays closed after any restart."""
+    trial.project.services["web"]["deploy"]["update_config"] = {"order": "stop-first"}
+    exit_at_start(trial, "web", NEW)
+    at_starts(trial, "web", OLD, lambda program: setattr(program, "other_ports", ()))
+    report = release(trial)
+    assert report.status and "was put back" not in flat(report), report.output
+    assert versions(trial) == [OLD], trial.describe()
