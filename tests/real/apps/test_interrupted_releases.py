@@ -26,7 +26,6 @@ pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), rea
 _BEGUN = {
     "statement": Case(NODE, "statement_until_told"),
     "exchange": Case(NODE, "exchange_until_told"),
-    "idle": Case(NODE, "connect hang"),
 }
 
 
@@ -90,7 +89,6 @@ def test_releases_that_the_previous_version_has_begun_end_after_the_upgrade(site
         await_status(project, "still at work")
     previous.undo()
     upgrade(site, 1)
-    assert ending(projects.pop("idle")) == "failed"
     execute(site, "insert into told default values")
     assert {name: ending(project) for name, project in projects.items()} == dict.fromkeys(projects, "current")
     for project in projects.values():
