@@ -96,8 +96,10 @@ def test_releases_that_the_previous_version_has_begun_end_after_the_upgrade(site
 
 
 def test_a_migration_on_a_machine_of_the_previous_version_is_freed_from_its_lock(site):
+    """That version takes a notice from a database on another machine for the answer, so this migration gets none."""
     site.ok("machine", "undrain", "h2")
-    project = deploy_old(site, "lock", Case(NODE, "alteration", "forgotten_transaction", 300, "start-first"))
+    case = Case(NODE, "alteration_without_notice", "forgotten_transaction", 300, "start-first")
+    project = deploy_old(site, "lock", case)
     assert project.machines() == {"web": "h2"}
     connect = partial(clients.connect, site.client.process, site[1].address, "lock.test")
     with clients.Steady(connect, 8, pause_s=0.5):

@@ -63,6 +63,7 @@ const steps = {
     answer = () => pool.query('select * from orders').then(() => process.env.VERSION);
   },
   alteration: () => pool.query('drop table if exists absent; alter table orders add title text'),
+  alteration_without_notice: () => pool.query('alter table orders add title text'),
   slow_answers() {
     answer = (path) => sleep(path === '/report' ? 25000 : 0, process.env.VERSION);
   },
