@@ -23,10 +23,7 @@ from .starts import NODE, Case, deploy_old, deploy_servers
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]
 #: The previous version takes each of these starts for a migration, and lets it pass its deadline.
-_BEGUN = {
-    "statement": Case(NODE, "statement_until_told"),
-    "exchange": Case(NODE, "exchange_until_told"),
-}
+_BEGUN = {"statement": Case(NODE, "statement_until_told"), "exchange": Case(NODE, "exchange_until_told")}
 
 
 @pytest.fixture(scope="module")
