@@ -148,6 +148,10 @@ class VolumeError(ArgosyError):
     code = "volume"
 
 
+class NoRoomForCopy(VolumeError):
+    """A standby's copy of a volume would take room that the machine needs."""
+
+
 class NotSaved(VolumeError):
     """A backup has failed for another reason than an interruption."""
 

@@ -38,7 +38,7 @@ FLOORS = """
     replica raft_peer store_client
     record_index stored_geography stored_units stored_verdicts stored_versions fleet_indexes
     secret_keys backups.repositories notify_urls lock_manager events blobs _volume_steps volume_worker agent images local
-    backups.errors leader network ingress storage
+    backups.errors leader network ingress storage standby
     unit unit_manager machine figures update
     operator
     rehearsals
@@ -65,7 +65,7 @@ OPERATOR_FLOORS = """
 #: The same for the folders of ``fleet/``.
 FLEET_FLOORS = """
     records unitfile images network cluster ingress storage reach steering volumes container deploy updates figures
-    scheduling monitoring files apps backups troubles retirement notify events settings rebuild compose
+    scheduling monitoring files apps backups standby troubles retirement notify events settings rebuild compose
 """.split()
 #: The same for ``actors/leader/``.
 LEADER_FLOORS = """
@@ -113,6 +113,7 @@ PURE_KERNEL = {
     "replicated",
     "slot_contents",
     "text",
+    "warm_copies",
 }
 #: The names of variables and functions that are booleans by convention.
 CONDITION_NAME = re.compile(r"_?(is|has|can|may|must|no|with)_\w+|bool|any|all|isinstance|startswith|endswith")
