@@ -233,6 +233,7 @@ class ReplicaStatus(Record, frozen=True):
     log_end: tuple[int, int] = (0, 0)  # term and index of its last entry
     is_current: bool = True  # whether it has caught up with a leader since it started
     is_indexed: bool = True  # whether its host has read the units, in the answer to ``raft.status``
+    complete_at: float = 0.0  # Unix time until which it is known to have stored every write; 0 if that is not known
 
     def name_of(self, member: str) -> str:
         """A member's name, or its id if it has none."""
