@@ -54,9 +54,50 @@ class Plan(Record, frozen=True, omit_defaults=True):
     digest: str = ""
 
 
+class Stage(StrEnum):
+    """How far a takeover has got with one application."""
+
+    RESTORING = "restoring"
+    STARTING = "starting"  # until its units are up, and its routes answer
+    DONE = "done"
+    FAILED = "failed"  # Repeating the command tries it again.
+    STOPPED = "stopped"  # The plan has said that it cannot return.
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the takeover does nothing more for the application by itself."""
+        return self in (Stage.DONE, Stage.FAILED, Stage.STOPPED)
+
+
 class Takeover(Record, frozen=True, omit_defaults=True):
     """An ordered takeover."""
 
     first: str
     who: str
     ordered_at: float
+
+
+class Row(Record, frozen=True, omit_defaults=True):
+    """An application, or a unit outside applications, as clients see it during a takeover."""
+
+    name: str
+    stage: Stage
+    detail: str = ""  # what it waits for, or why it has failed or stays stopped, with a remedy
+    done_bytes: int = 0
+    total_bytes: int = 0
+
+
+class Progress(Record, frozen=True, omit_defaults=True):
+    """A takeover, as clients see it."""
+
+    first: str
+    standby: str
+    ordered_at: float
+    ended_at: float = 0.0  # once every row's stage is over
+    rows: tuple[Row, ...] = ()
+    activity: str = ""  # what else it waits for, such as the ingress
+
+
+def ordered(plan: Plan, who: str, now: float) -> Takeover:
+    """Return the record of a confirmed plan, which must have nothing ``undecided``."""
+    return Takeover(plan.first, who, now)
