@@ -24,6 +24,7 @@ Action = Literal[
     "stage",
     "finish",
     "fetch",
+    "adopt",
     "duplicate",
     "switch",
     "undo",
@@ -132,6 +133,8 @@ def execute(volumes: Volumes, step: Step) -> Progress:
         case "fetch":
             assert step.repository is not None
             volumes.fetch(volume, operation, step.repository, step.snapshot)
+        case "adopt":
+            volumes.adopt(volume, operation, step.snapshot)
         case "hold":
             assert step.repository is not None
             volumes.hold(step.repository, step.snapshot)

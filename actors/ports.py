@@ -27,6 +27,7 @@ if TYPE_CHECKING:  # The program ``etcd`` has few of these ports, and must start
     from fleet.workloads import Containers, Processes
     from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
     from kernel.replicated import Replicated
+    from kernel.warm_copies import WarmCopies
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +89,8 @@ class Ports:
     local_addresses: LocalAddresses | None = None
     #: None where only the store runs
     paths: PathMemory | None = None
+    #: used only together with ``volumes``
+    warm_copies: WarmCopies | None = None
 
     def paused_within(self, seconds: float) -> float:
         """For how many of the last seconds a backup has paused units of this machine."""

@@ -216,7 +216,11 @@ class Volumes(Protocol):
         """That was all: the data is on the disk."""
 
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
-        """Write a backup to the staging directory."""
+        """Write a backup to the staging directory.  It begins with the volume's warm copy, if there is one."""
+
+    def adopt(self, volume: str, operation: str, snapshot: str) -> None:
+        """Stage the volume's warm copy as it is, without the repository.  It must be a finished one of ``snapshot``."""
+        raise VolumeError("this host keeps no copies of volumes")
 
     def hold(self, repository: Repository, snapshot: str) -> None:
         """Keep retention from deleting a backup for some days. Raise an error if it is gone, or may go."""

@@ -14,6 +14,7 @@ from kernel.sim import SimMachine
 
 from .calls import call_later
 from .replicated import SimStorage
+from .warm_copies import SimWarmCopies
 
 #: Bytes of one piece of a stream, and seconds of one step.
 PIECE_BYTES = 4
@@ -39,6 +40,7 @@ class SimVolumes(Volumes):
         repositories: dict[str, list[tuple[Snapshot, bytes]]] | None = None,
         storage: SimStorage | None = None,
         copied: dict[str, bytes] | None = None,
+        warm_copies: SimWarmCopies | None = None,
     ) -> None:
         """``data``: by volume; ``repositories``: by address; ``copied``: by path.  All outlive the host."""
         self._machine = machine
@@ -47,6 +49,7 @@ class SimVolumes(Volumes):
         self._repositories = repositories if repositories is not None else {}
         self._streams: dict[str, _Stream] = {}
         self._copied = copied if copied is not None else {}  # what each path had when it was copied
+        self.warm_copies = warm_copies or SimWarmCopies(self._repositories)
 
     def call[T](self, work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
         call_later(self._machine, work, done, lambda _: STEP_S / 2)
@@ -100,6 +103,13 @@ class SimVolumes(Volumes):
 
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
         self._data[f"{operation}:{volume}:new"] = self._backup(repository, snapshot)
+
+    def adopt(self, volume: str, operation: str, snapshot: str) -> None:
+        if f"{operation}:{volume}:new" not in self._data and not self.keeps(volume, operation):
+            copy, data = self.warm_copies.copies.get(volume, (None, b""))
+            if copy is None or copy.snapshot != snapshot:
+                raise VolumeError(f"this machine has no finished copy of backup {snapshot[:8]} of volume {volume}")
+            self._data[f"{operation}:{volume}:new"] = data
 
     def hold(self, repository: Repository, snapshot: str) -> None:
         self._backup(repository, snapshot)
@@ -195,6 +205,7 @@ class SimVolumes(Volumes):
             if new not in self._data:
                 raise VolumeError("the staged data is missing")
             self._data[old], self._data[volume] = self._data.get(volume, b""), self._data.pop(new)
+        self.warm_copies.remove(volume)
 
     def borrow(self, volume: str, operation: str, earlier: str) -> None:
         if f"{operation}:{volume}:from" not in self._data:

@@ -35,6 +35,7 @@ from runners.sim.pauses import SimPauses
 from runners.sim.processes import SimContainers, SimProcesses, Workloads
 from runners.sim.replicated import SimReplicated, SimStorage
 from runners.sim.volumes import SimVolumes
+from runners.sim.warm_copies import SimWarmCopies
 from transport.router import CONTROL, agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
@@ -204,6 +205,7 @@ class Fleet:
         self.machines: list[FleetMachine] = []
         self.data: dict[str, dict[str, bytes]] = {}  # of volumes, by machine
         self.copied: dict[str, dict[str, bytes]] = {}  # by machine, the paths that have become volumes
+        self.warm_copies: dict[str, SimWarmCopies] = {}  # by machine
         self.folders: dict[str, Disk] = {}  # shipped files, by machine
         self.repositories: dict[str, list[Any]] = {}  # backups with their data, by address
         self.storage = SimStorage()
@@ -258,12 +260,15 @@ class Fleet:
         processes = SimProcesses(machine, machine.place)
         slots = self.slots_of(machine) if self.slots_of is not None else None
         data = self.data.setdefault(machine.name, {})
-        volumes = SimVolumes(machine, data, self.repositories, self.storage, self.copied.setdefault(machine.name, {}))
+        copied = self.copied.setdefault(machine.name, {})
+        warm_copies = self.warm_copies.setdefault(machine.name, SimWarmCopies(self.repositories))
+        volumes = SimVolumes(machine, data, self.repositories, self.storage, copied, warm_copies)
         containers = SimContainers(machine, machine.place) if self.has_engines else None
         ports = Ports(
             machine, machine, machine.disk, machine.net, processes, containers, slots, machine.keyring, volumes
         )  # type: ignore
         ports = replace(ports, files=SimFolders(machine, self.folders.setdefault(machine.name, {})))
+        ports = replace(ports, warm_copies=warm_copies)
         machine.storage = self.storage
         ports = replace(
             ports, replicated=SimReplicated(machine, self.storage), pauses=SimPauses(machine, self.storage.paused)
