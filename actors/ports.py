@@ -25,7 +25,7 @@ if TYPE_CHECKING:  # The program ``etcd`` has few of these ports, and must start
     from fleet.volumes.pauses import Pauses
     from fleet.volumes.presence import Presence
     from fleet.workloads import Containers, Processes
-    from kernel.ports import Clock, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
+    from kernel.ports import Clock, Completeness, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
     from kernel.replicated import Replicated
     from kernel.warm_copies import WarmCopies
 
@@ -89,6 +89,8 @@ class Ports:
     local_addresses: LocalAddresses | None = None
     #: None where only the store runs
     paths: PathMemory | None = None
+    #: None where only the store runs
+    completeness: Completeness | None = None
     #: used only together with ``volumes``
     warm_copies: WarmCopies | None = None
 

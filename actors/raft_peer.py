@@ -43,6 +43,7 @@ from .replica.applier import Applier
 from .replica.committed import DIVERGED, Committed, CompareLog, Mark
 from .replica.compaction import Compaction
 from .replica.comparison import COMPARE_S, Comparison
+from .replica.completeness import CompletenessCheck
 from .replica.expiry import Expiry
 from .replica.handover import Handover
 from .replica.log_writer import LogWriter
@@ -151,6 +152,9 @@ class RaftPeer(Actor):
         self.comparison = Comparison(self.replica, self, self.quarantine)
         #: Protects committed entries from an external etcd that was restored from a backup. None without such an etcd.
         self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
+        self._completeness = (
+            CompletenessCheck(self.replica, self.reads, ports.clock, ports.completeness) if ports.completeness else None
+        )
         self._handover = Handover()
         #: Whether a ``_Pump`` message is waiting in the mailbox.
         self._is_pump_queued = False
@@ -278,6 +282,8 @@ class RaftPeer(Actor):
         self._check_lateness(now)
         if self.committed is not None:
             self.committed.tick(now)
+        if self._completeness is not None:
+            self._completeness.tick(now)
         if now - self._measured_at >= MEASURE_S:
             self._measured_at = now
             self._follow_round_trip()

@@ -123,6 +123,8 @@ class Raft:
             self._tick_leader()
         elif self._elapsed >= self._timeout and self.config.may_lead(self.id):
             self._campaign(pre=True)
+        elif self._elapsed >= self._timeout:  # it cannot replace the leader, but must not rely on it any longer
+            self.leader = ""
         elif self._urgent_ticks and self.role is Role.PRE_CANDIDATE:  # the others may have lost their links only now
             self._messages.extend(self._vote_requests(Kind.PRE_VOTE, self.term + 1, forced=False))
         elif self._urgent_ticks and self.role is Role.CANDIDATE and self.id in self._votes:  # its vote is on disk

@@ -100,6 +100,7 @@ class HostPorts(StorePorts):
             disk=self._disk,
             net=net,
             processes=self._processes,
+            completeness=self._processes.completeness,
             containers=self._containers,
             bridge=self._containers.bridge,
             images=self._containers.images,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
 from kernel.errors import ArgosyError
@@ -79,6 +80,16 @@ class Disk(Protocol):
 
     def submit(self, operations: Operations, done: Callable[[DiskError | None], None], if_room: bool = False) -> None:
         """Queue operations; ``done`` is called on the actor's dispatcher thread."""
+
+
+@dataclass(slots=True)
+class Completeness:
+    """The Unix time until which a member is known to have stored every write, or 0.
+
+    It is saved with each renewal of the machine's lease, so a later host process finds it or an earlier one.
+    """
+
+    at: float = 0.0
 
 
 class Net(Protocol):

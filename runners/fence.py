@@ -3,8 +3,8 @@
 The host process writes two deadlines into the lease file whenever it renews the lease: when to stop units, and when to
 kill them.  Shims, the container guard and the fence service of systemd read that file, so they work while the host
 process is frozen or dead.  They run without ``site-packages``: this module needs only the standard library.  Their
-earlier versions outlive an upgrade, so the format of the file must not change.  None of them may wait for a disk
-between a deadline and its signal: see docs/decisions/failover.md#the-fence-waits-for-no-disk.
+earlier versions outlive an upgrade, so the format of the deadlines must not change.  None of them may wait for a
+disk between a deadline and its signal: see docs/decisions/failover.md#the-fence-waits-for-no-disk.
 """
 
 from __future__ import annotations
@@ -21,6 +21,8 @@ from .machine.resident import stay_resident
 
 #: The lease file: when to stop and when to kill, in seconds of :func:`boottime`.
 LEASE = struct.Struct("<dd")
+#: What may follow, and no fence reads: the Unix time until which the host's store is known to be complete.
+_COMPLETE_AT = struct.Struct("<d")
 #: Longest time between two reads of the file, in seconds: a long lease may be replaced by one that stops units after
 #: 2.8 s.
 LEASE_POLL_S = 2.0
@@ -61,18 +63,29 @@ class LeaseFile:
         self._is_pinned = True
         self._deadlines()
 
-    def renew(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
+    def renew(
+        self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0, complete_at: float = 0.0
+    ) -> None:
         """Set the deadlines, in seconds from now less those that have ``passed``.
 
         That is asked after the clock was read, so a pause of this thread cannot postpone the deadlines.  The file is
         overwritten in place, which works on a full disk.
         """
         now = boottime() - passed()
+        note = _COMPLETE_AT.pack(complete_at) if complete_at else b""
         handle = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            os.pwrite(handle, LEASE.pack(now + stop_in, now + kill_in), 0)
+            os.pwrite(handle, LEASE.pack(now + stop_in, now + kill_in) + note, 0)
         finally:
             os.close(handle)
+
+    def complete_at(self) -> float:
+        """The last such time that a renewal has saved, or 0."""
+        try:
+            with open(self._path, "rb") as file:
+                return float(_COMPLETE_AT.unpack_from(file.read(), LEASE.size)[0])
+        except OSError, struct.error:
+            return 0.0
 
     def _deadlines(self) -> tuple[float, float]:
         try:

@@ -170,6 +170,11 @@ class Replica:
         """The write that waits for disk space; empty if there is none."""
         return self._ports.disk.full
 
+    @property
+    def complete_at(self) -> float:
+        """The Unix time until which this peer is known to have stored every write, or 0."""
+        return self._ports.completeness.at if self._ports.completeness else 0.0
+
     def names(self) -> dict[str, str]:
         """Names of the members, by id."""
         return {member: about[0] for member, about in self.raft.config.info}
@@ -219,4 +224,5 @@ class Replica:
             external=EXTERNAL in raft.config.voters,
             log_end=(raft.log.last_term, raft.log.last_index),
             is_current=self.is_current,
+            complete_at=self.complete_at,
         )

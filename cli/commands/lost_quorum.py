@@ -22,6 +22,8 @@ from ..output.show import Answer
 from ..session import FAILED, USAGE, die, warn
 
 _DAY_S = 86_400
+#: Seconds by which the last check of a store that keeps up may precede the last contact.
+_CHECK_LAG_S = 10
 _FROM_BACKUPS = "restore the backups on new machines, with 'argosy cluster rebuild' or 'argosy app restore'"
 _STAY_OFF = (
     "the lost machines must stay off the network for good: if a majority of them returns, it has a quorum, and runs a "
@@ -89,6 +91,14 @@ def _warn_of_losses(survivor: Survivor, yes: bool) -> None:
         return
     contact = recovery.last_contact
     _show_contact(survivor.name, contact)
+    complete_at = recovery.inherited_until
+    warn(f"its store was last known to be complete: {_moment(complete_at) if complete_at else 'unknown'}")
+    has_lagged = 0 < complete_at < contact - _CHECK_LAG_S
+    if has_lagged:
+        warn(
+            f"{survivor.name} had fallen behind {show.age(contact - complete_at)} before its last contact, as with a "
+            "full disk, and may lack every deployment, secret and key since then. A backup of the cluster may be newer"
+        )
     days = int((time.time() - contact) / _DAY_S) if contact else 0
     if days >= 1:
         warn(
@@ -98,7 +108,7 @@ def _warn_of_losses(survivor: Survivor, yes: bool) -> None:
     if survivor.lost_volumes:
         _show_backups(survivor)
         warn("the lost volumes can return only from backups, without anything that was written after those")
-    if (days >= 1 or survivor.lost_volumes) and not yes and show.is_for_person():
+    if (has_lagged or days >= 1 or survivor.lost_volumes) and not yes and show.is_for_person():
         wait_for_cancel("recovering", "nothing was changed")
 
 

@@ -37,6 +37,13 @@ class Recovery(Record, frozen=True):
     lost: tuple[LostMachine, ...] = ()
     is_confirmed: bool = False  # an administrator has confirmed that the lost machines are off for good
     was_left_behind: bool = False  # the storage was last seen accepting writes without the survivor's disk
+    #: Until when the survivor's store had every write; 0 if that is not known.  Hosts up to 0.11.0 did not record it.
+    complete_at: float | None = None
+
+    @property
+    def inherited_until(self) -> float:
+        """The time up to which the recovered cluster has all writes of the old one."""
+        return self.last_contact if self.complete_at is None else min(self.complete_at, self.last_contact)
 
 
 class Lineage(Record, frozen=True):
@@ -83,8 +90,8 @@ class Lineage(Record, frozen=True):
 def _inherited(snapshot: Snapshot, recovery: Recovery | None) -> Snapshot:
     if recovery is None or snapshot.time > recovery.time:  # Later ones come from lost machines that have returned.
         return snapshot
-    # A backup from after the last contact may have the only copy of some writes, so retention must not delete it.
-    may_expire = recovery.is_confirmed and snapshot.time <= recovery.last_contact
+    # A later backup may have the only copy of some writes, so retention must not delete it.
+    may_expire = recovery.is_confirmed and snapshot.time <= recovery.inherited_until
     return replace(snapshot, is_inherited=True, is_own=may_expire)
 
 

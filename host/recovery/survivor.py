@@ -24,6 +24,7 @@ from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.storage.status import STATUS
 from fleet.storage.volumes import CLIENTS, REPLICATED, Clients, ReplicatedVolume
 from runners.ceph.servers.last_copy import LastCopy
+from runners.fence import LeaseFile
 from runners.storage.lineage import read_lineage, write_lineage
 from transport import tls
 
@@ -91,6 +92,7 @@ class Survivor:
             survivor=self._membership.machine,
             time=time.time(),
             last_contact=lease.stat().st_mtime if lease.exists() else 0.0,
+            complete_at=LeaseFile(lease).complete_at(),
             lost=tuple(self._others.values())[:MACHINES_MAX],
             was_left_behind=status_of(self._store.live.get(STATUS)).writes_without(self._membership.machine),
         )

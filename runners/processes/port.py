@@ -23,6 +23,7 @@ from fleet.records._sides import name_on_side, unit_of
 from fleet.unitfile.spec import Condition
 from fleet.workloads import Event, Handle, Instance, LogFilter, LogPage, Probe, RunningProcess
 from kernel.errors import CodedError
+from kernel.ports import Completeness
 
 from ..fence import LeaseFile
 from ..machine import programs
@@ -56,6 +57,7 @@ class Processes(workloads.Processes):
         self._loop = loop
         self._base = base
         self._lease = LeaseFile(base / "lease")
+        self.completeness = Completeness(self._lease.complete_at())
         self._shims = Shims(loop, base, self.credentials)
         self.boot_id = self._shims.boot_id
         self._prober = Prober(self._processes_of)
@@ -79,7 +81,7 @@ class Processes(workloads.Processes):
 
     def set_lease(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
         """Write the lease where the fences read it."""
-        self._lease.renew(stop_in, kill_in, passed)
+        self._lease.renew(stop_in, kill_in, passed, self.completeness.at)
 
     def free_port(self) -> int:
         """Return a TCP port that is not in use, and that no host on this computer has given out in the last minute."""

@@ -49,6 +49,7 @@ from fleet.workloads import (
     ShimEvent,
     Started,
 )
+from kernel.ports import Completeness
 from kernel.sim import SimMachine, SimTimer
 
 from ..storage_watch import Verdict
@@ -203,6 +204,7 @@ class Workloads:
         self.shims: dict[str, _Shim] = {}
         self.stop_at = 0.0
         self.kill_at = 0.0
+        self.complete_at = 0.0  # as in the lease file
         self.next_pid = 100
         self.boots = 0
         #: whether the replicated volume at a mount point does
@@ -536,10 +538,12 @@ class SimProcesses(SimRunner, Processes):
         super().__init__(machine, workloads)
         self.boot_id = f"{machine.name}-{workloads.boots}"
         self.credentials = SimCredentials()
+        self.completeness = Completeness(workloads.complete_at)
         self._next_port = 20_000
 
     def set_lease(self, stop_in: float, kill_in: float, passed: Callable[[], float] = lambda: 0.0) -> None:
         """Set the deadlines of the lease, in seconds of this machine's clock."""
+        self.workloads.complete_at = self.completeness.at
         before = self.workloads.stop_at
         self.workloads.stop_at = self.machine.world.now + (stop_in - passed()) / self.machine.rate
         self.workloads.kill_at = self.machine.world.now + (kill_in - passed()) / self.machine.rate

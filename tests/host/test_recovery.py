@@ -24,6 +24,7 @@ from brain.restore import founding_meta
 from brain.store import Store
 from cli.commands.recovery import cluster_recover
 from cli.output import show
+from cli.output.show import stamp
 from fleet.backups import catalog
 from fleet.rebuild.records import CONFIRMATION
 from fleet.records import UNITS, VOLUMES, VolumeCopy, key_of
@@ -36,6 +37,7 @@ from host.recovery.store import read_state
 from kernel.backups import Snapshot
 from kernel.sim import SimMachine, World
 from runners.ceph.servers.last_copy import LastCopy
+from runners.fence import LeaseFile
 from runners.storage.lineage import read_lineage
 
 
@@ -160,6 +162,19 @@ def test_a_clock_that_was_once_ahead_does_not_postpone_the_last_contact(folder: 
     os.utime(folder / "lease", (1000, 1000))
     recover(folder)
     assert read_lineage(folder, Membership.load(folder).cluster).recoveries[0].last_contact == 1000
+
+
+@pytest.mark.parametrize(("behind_s", "is_warned"), [(3, False), (70, True)])
+def test_a_store_that_fell_behind_before_the_last_contact_is_named(
+    folder: Path, behind_s: int, is_warned: bool
+) -> None:
+    complete_at = time.time() - behind_s
+    LeaseFile(folder / "lease").renew(3, 4, complete_at=complete_at)
+    os.utime(folder / "lease", (complete_at + behind_s, complete_at + behind_s))
+    output = recover(folder)
+    assert f"last known to be complete: {stamp(complete_at)}" in output
+    assert ("had fallen behind" in output) == is_warned
+    assert read_lineage(folder, Membership.load(folder).cluster).recoveries[0].complete_at == complete_at
 
 
 def test_a_cluster_with_a_quorum_is_told_how_to_give_up_the_other_copies(folder: Path, monkeypatch) -> None:

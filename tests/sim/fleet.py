@@ -269,6 +269,7 @@ class Fleet:
         )  # type: ignore
         ports = replace(ports, files=SimFolders(machine, self.folders.setdefault(machine.name, {})))
         ports = replace(ports, warm_copies=warm_copies)
+        ports = replace(ports, completeness=processes.completeness)
         machine.storage = self.storage
         ports = replace(
             ports, replicated=SimReplicated(machine, self.storage), pauses=SimPauses(machine, self.storage.paused)

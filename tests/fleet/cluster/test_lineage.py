@@ -40,6 +40,15 @@ def test_only_backups_from_before_the_last_contact_expire_and_only_after_the_con
     assert [one.id for one in expiry.expired(LINEAGE.confirmed().applied(listed), 130)] == ["old-10"]
 
 
+@pytest.mark.parametrize(("complete_at", "expired"), [(49, ["old-10", "old-40"]), (30, ["old-10"]), (0, [])])
+def test_no_backup_expires_that_has_writes_which_the_survivor_never_stored(
+    complete_at: int, expired: list[str]
+) -> None:
+    lineage = Lineage((Recovery("old", "new", "m1", time=100, last_contact=50, complete_at=complete_at),)).confirmed()
+    listed = lineage.applied([backup("old", 10), backup("old", 40), backup("new", 120)])
+    assert sorted(one.id for one in expiry.expired(listed, 130)) == expired
+
+
 def test_a_rebuild_follows_the_recovered_cluster_although_the_old_one_has_later_backups() -> None:
     made = [("old", 10), ("new", 120), ("old", 130)]
     assert rebuild.choose([backup(*one, rebuild.CLUSTER_STATE) for one in made], ["key"], "latest").id == "new-120"
