@@ -18,6 +18,7 @@ if TYPE_CHECKING:  # The program ``etcd`` has few of these ports, and must start
     from fleet.network.names_port import Names
     from fleet.network.port import MachineNetwork
     from fleet.notify.port import Sender
+    from fleet.standby.orders import Orders
     from fleet.steering.ports import LocalAddresses, Providers
     from fleet.storage.server_port import StorageServers
     from fleet.updates.distribution import Distribution
@@ -91,6 +92,8 @@ class Ports:
     paths: PathMemory | None = None
     #: None where only the store runs
     completeness: Completeness | None = None
+    #: None where only the store runs
+    orders: Orders | None = None
     #: used only together with ``volumes``
     warm_copies: WarmCopies | None = None
 

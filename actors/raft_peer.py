@@ -150,8 +150,7 @@ class RaftPeer(Actor):
         self.packing = Packing(self.replica, self, self.proposals)
         self.applier = Applier(self.replica, self.proposals, self.reads, self.watches, self.expiry)
         self.comparison = Comparison(self.replica, self, self.quarantine)
-        #: Protects committed entries from an external etcd that was restored from a backup. None without such an etcd.
-        self.committed = Committed(self.replica, self, ports.disk) if ports.etcd is not None else None
+        self.committed = Committed(self.replica, self, ports.disk)
         self._completeness = (
             CompletenessCheck(self.replica, self.reads, ports.clock, ports.completeness) if ports.completeness else None
         )
@@ -193,7 +192,7 @@ class RaftPeer(Actor):
             # An empty batch completes only after the writes that the previous incarnation of this actor submitted.
             await self.on_disk(lambda done: disk.submit([], done))
             opened = journal.open()
-            mark = self.committed.read() if self.committed is not None else Mark()
+            mark = self.committed.read()
             # After a crash, what was just read may be only in the page cache. Sync it before Raft relies on it.
             await self.on_disk(lambda done: disk.submit(journal.settle(), done))
         except (DamagedLogError, DiskError) as error:
@@ -213,8 +212,7 @@ class RaftPeer(Actor):
         replica.store = opened.store
         replica.is_up = True
         self.snapshots.note_stored(opened.log.snapshot_index, opened.store.revision)
-        if self.committed is not None:
-            self.committed.begin(mark)
+        self.committed.begin(mark)
         if config.voters == {replica.machine}:
             # The only voter has nobody to wait for, so fast-forward through its election timeout.
             for _ in range(settings.raft.election_ticks * 2):
@@ -280,8 +278,7 @@ class RaftPeer(Actor):
         self.packing.tick(now)
         self._check_disk(now)
         self._check_lateness(now)
-        if self.committed is not None:
-            self.committed.tick(now)
+        self.committed.tick(now)
         if self._completeness is not None:
             self._completeness.tick(now)
         if now - self._measured_at >= MEASURE_S:
@@ -416,7 +413,7 @@ class RaftPeer(Actor):
         """Pass a message from another peer to Raft, unless it must be dropped to protect this peer's log."""
         if self.snapshots.installing:
             return  # The snapshot is replacing the log, and Raft tolerates lost messages.
-        if self.committed is not None and not self.committed.admits(message):
+        if not self.committed.admits(message):
             return  # The sender's log contradicts entries that this host knows to be committed.
         self.replica.counters.received(message, self.now())
         if message.kind == Kind.HEARTBEAT_REPLY:
@@ -585,7 +582,7 @@ class RaftPeer(Actor):
         The snapshot is refused if this host's log has diverged from an external etcd's, because installing it would
         discard committed writes.
         """
-        if self.committed is not None and self.committed.has_diverged:
+        if self.committed.has_diverged:
             raise ReplicaError(CORRUPT, DIVERGED)
         return self.snapshots.take(message)
 
@@ -724,8 +721,7 @@ class RaftPeer(Actor):
     @handles(CompareLog)
     def _on_compare_log(self, message: CompareLog) -> None:
         """Check whether the log in the external etcd still contains an entry that this host knows to be committed."""
-        if self.committed is not None:
-            self.committed.compare(message)
+        self.committed.compare(message)
 
     @handles(Quarantine)
     def _on_quarantine(self, message: Quarantine) -> None:

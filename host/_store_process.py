@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import uvloop
 
@@ -75,6 +75,8 @@ class StoreProcess:
         self.folder = folder
         self.membership = membership
         self.exit_status = 0
+        #: Whether the program is executed again when it has stopped. A later request to stop cancels that.
+        self.starts_again = False
         self._store_only = store_only
         self._is_agent = membership.role == AGENT
         self._loop = asyncio.get_running_loop()
@@ -93,6 +95,7 @@ class StoreProcess:
 
     def end(self, error: BaseException | None = None) -> None:
         """Begin the shutdown."""
+        self.starts_again = False
         if not self.ended.done():
             self.ended.set_result(error)
 
@@ -258,6 +261,8 @@ def serve_process(config: HostConfig, make: Callable[[], StoreProcess]) -> int:
         logger.info("host %s is up: transport %s, HTTP %s", config.name, config.transport, config.listeners)
         error = await host.ended
         await host.stop()
+        if error is None and host.starts_again:
+            _start_again()
         return host.exit_status if error is None else _failed(config, error)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -265,6 +270,13 @@ def serve_process(config: HostConfig, make: Callable[[], StoreProcess]) -> int:
             return runner.run(main())
         except (HostError, DiskError, tls.IdentityError, OSError) as error:
             return _failed(config, error)
+
+
+def _start_again() -> NoReturn:
+    """Replace this process with a new host. That needs no supervisor, and one that is there notices nothing."""
+    descriptors.restore(os.getpid())
+    sys.stderr.flush()
+    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
 def _write_pid(path: Path) -> None:

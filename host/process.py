@@ -39,6 +39,7 @@ from .membership import HostError, Membership, found_cluster, keyring_path, lock
 from .ports import HostPorts, keyring_file
 from .recovery._takeover import TakeoverWatch, step_aside, stop_leftovers
 from .recovery.keeper import LineageKeeper
+from .recovery.orders import ORDER_FILE, HostOrders, carry_out_order
 from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units
 from .store_only import StoreOnly
@@ -53,20 +54,33 @@ class HostProcess(StoreProcess):
     _host_ports: HostPorts | None = None
 
     def __init__(
-        self, config: HostConfig, folder: Path, membership: Membership, store_only: StoreOnly | None = None
+        self,
+        config: HostConfig,
+        folder: Path,
+        membership: Membership,
+        store_only: StoreOnly | None = None,
+        dropped_order: str = "",
     ) -> None:
+        """``dropped_order`` says why this start has not carried out an order to take over."""
         super().__init__(config, folder, membership, store_only)
+        self._orders = HostOrders(folder, membership, self._restart_for_order, dropped_order)
         self._system_check = SystemCheck()
 
     # -- ending ------------------------------------------------------------------------------
 
     async def _leave_units(self) -> None:
-        if self._keeps_units and self.actors.machine is not None:
+        # A standby that takes over has no quorum, which could extend its lease.
+        if self._keeps_units and self.actors.machine is not None and not self.starts_again:
             if await is_machine_stopping():
                 await stop_units(self.actors.machine)
             else:
                 await prepare_restart(self.actors.machine)
                 await keep_serving(self.actors.system)
+
+    def _restart_for_order(self) -> None:
+        if not self.ended.done():
+            self.restart()
+            self.starts_again = True
 
     def _close_ports(self) -> None:
         if self._host_ports is not None:
@@ -146,7 +160,7 @@ class HostProcess(StoreProcess):
     def _ports(self, rng: RealRng, keyring: SealedFile | None) -> Ports:
         """Build the ports that the actors are given."""
         self._host_ports = HostPorts(self.config, self.folder, self.membership, self._reboot)
-        ports = self._host_ports.for_actors(rng, self.net, keyring)
+        ports = replace(self._host_ports.for_actors(rng, self.net, keyring), orders=self._orders)
         is_service = is_system_service()
         if command := self.config.reboot_command or ("systemctl reboot" if is_service else ""):
             distribution = HostDistribution(
@@ -209,12 +223,15 @@ def run(config: HostConfig) -> int:
         with reserved_ports(config):
             membership = found_cluster(config, folder) if config.bootstrap else join_cluster(config, folder)
     IdentityGuard(config, folder, membership).check()
-    if config.resync:
+    has_order = presence.exists(folder / ORDER_FILE)
+    dropped_order = carry_out_order(folder, membership)
+    membership = Membership.load(folder) or membership
+    if config.resync and not has_order:  # The restart for an order repeats the options of the first start.
         from .repair import resync
 
         aside = resync(config, folder, membership)
         logger.warning("the old state was moved to %s; the store is rebuilt from the other members", aside)
-    return serve(config, folder, membership)
+    return serve_process(config, lambda: HostProcess(config, folder, membership, dropped_order=dropped_order))
 
 
 def serve(config: HostConfig, folder: Path, membership: Membership, store_only: StoreOnly | None = None) -> int:

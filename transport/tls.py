@@ -128,12 +128,15 @@ def server_context(folder: Path) -> ssl.SSLContext:
     return context
 
 
-def client_context(folder: Path) -> ssl.SSLContext:
+def client_context(identity: Path | Identity) -> ssl.SSLContext:
     """For links to other hosts: they must be of this cluster's authority."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False  # names are machine ids, compared in the handshake
-    load_into(context, folder)
+    if isinstance(identity, Identity):
+        use(context, identity)
+    else:
+        load_into(context, identity)
     return context
 
 

@@ -1,8 +1,11 @@
-"""Protects the entries that this host knows to be committed, if etcd keeps the log.  A part of the Raft peer.
+"""Remembers which entries this host knows to be committed, where Raft does not suffice.  A part of the Raft peer.
 
 Raft guarantees that every leader has all committed entries, so a peer need not store its commit index.  A restored
 etcd can elect a leader that lacks some.  A host must then tell them from the uncommitted entries of a former leader,
 also after a restart: it keeps a lower bound of its commit index in a file, and follows no leader that contradicts it.
+
+The standby of an only voter keeps the file too. If it restarts after the loss of that voter, nobody tells it the
+commit index, and it would judge callers and plan the takeover with the store of its last snapshot.
 
 The file is written in the background, and no write waits for it.
 """
@@ -79,8 +82,13 @@ class Committed:
         self._on_written = runtime.in_turn(self._wrote)
 
     @property
-    def _is_needed(self) -> bool:
+    def _is_external(self) -> bool:
         return EXTERNAL in self._replica.raft.config.voters
+
+    @property
+    def _is_needed(self) -> bool:
+        config = self._replica.raft.config
+        return self._is_external or (len(config.voters) == 1 and self._replica.machine in config.learners)
 
     def read(self) -> Mark:
         """Read the file; raises :class:`DiskError`."""
@@ -99,7 +107,7 @@ class Committed:
         raft = self._replica.raft
         if message.kind not in (Kind.APPEND, Kind.HEARTBEAT) or message.term < raft.term:
             return True
-        if message.kind == Kind.APPEND and self._is_needed and external.replaces_committed(raft.log, message):
+        if message.kind == Kind.APPEND and self._is_external and external.replaces_committed(raft.log, message):
             self._set_diverged(True)
         return not self.has_diverged
 

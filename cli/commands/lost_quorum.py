@@ -40,6 +40,8 @@ def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool, yes: b
             warn(show.cell(f"a machine is on at {machine.address}; make sure that it is not the old {machine.name}"))
     if survivor.pending_recovery is not None and survivor.lost_volumes:
         warn(show.cell(f"the lost machines have the only copy of {', '.join(survivor.lost_volumes)}"))
+    if survivor.pending_recovery is not None:
+        _advise(survivor)
     if copy is not None:
         _examine(survivor, copy)
         _confirm(is_confirmed)
@@ -60,6 +62,27 @@ def recover(survivor: Survivor, uses_last_copy: bool, is_confirmed: bool, yes: b
         lines.append(f"The storage's old monitor database is in {saved}.")
         lines.append("The volumes now have only one copy: add two machines with 'argosy machine add --storage'.")
     return Answer(asdict(recovered) | {"storage_aside": saved}, *lines)
+
+
+def _advise(survivor: Survivor) -> None:
+    if survivor.predecessor:
+        warn(
+            "while this standby's host is running, 'argosy cluster takeover' does all steps at once: it also restores "
+            "the lost volumes from their copies, and starts the applications"
+        )
+    if surviving := survivor.surviving_volumes:
+        applications = {volume.partition(".")[0] for volume in surviving}
+        restores = ", ".join(
+            f"'argosy volume restore {volume} --machine {survivor.name}'"
+            for volume in survivor.lost_volumes
+            if volume.partition(".")[0] in applications
+        )
+        warn(
+            show.cell(
+                f"these volumes have survived: {', '.join(surviving)}. 'argosy app restore' would return them to the "
+                f"backup too. To keep their newer data, restore only the lost ones: {restores}"
+            )
+        )
 
 
 def _warn_of_consequences(survivor: Survivor, is_confirmed: bool) -> None:

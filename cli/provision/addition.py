@@ -131,6 +131,7 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         _start(session, targets, wanted, context)
         _on_all([partial(_await_lease, remotes_by_trial[trial], trial, session.timeout) for trial in repaired])
         _remember_addresses(session, targets, wanted, context)
+        session.learn_voters()  # The next command may be the takeover by a new standby.
     return [target.facts.name for target in targets]
 
 

@@ -16,6 +16,8 @@ from transport.tls import identity_of
 
 #: Seconds that a machine has to answer.
 ANSWER_S = 3.0
+#: Seconds that it has to accept the connection before a takeover, which probes several times. One packet may be lost.
+ACCEPT_S = 1.5
 #: The most machines that are probed at once.
 _THREADS = 64
 
@@ -28,17 +30,24 @@ class Presence(Enum):
     HOST = auto()
 
 
-def probe_hosts(machines: Collection[LostMachine], tls: ssl.SSLContext | None) -> dict[LostMachine, Presence]:
+def answering(machines: Collection[LostMachine], tls: ssl.SSLContext | None) -> list[str]:
+    """Return the names of the machines whose hosts answer, without waiting long for those that are off."""
+    return [machine.name for machine, found in probe_hosts(machines, tls, ACCEPT_S).items() if found is Presence.HOST]
+
+
+def probe_hosts(
+    machines: Collection[LostMachine], tls: ssl.SSLContext | None, accept_s: float = ANSWER_S
+) -> dict[LostMachine, Presence]:
     """Recognize hosts by their certificates, whichever cluster they now claim to belong to."""
     ids = {machine.id for machine in machines}
     with ThreadPoolExecutor(_THREADS) as threads:
-        found = threads.map(lambda machine: _probe_host(machine.address, ids, tls), machines)
+        found = threads.map(lambda machine: _probe_host(machine.address, ids, tls, accept_s), machines)
         return dict(zip(machines, found, strict=True))
 
 
-def _probe_host(address: str, ids: Collection[str], tls: ssl.SSLContext | None) -> Presence:
+def _probe_host(address: str, ids: Collection[str], tls: ssl.SSLContext | None, accept_s: float) -> Presence:
     try:
-        connection = socket.create_connection(split_host_port(address), ANSWER_S)
+        connection = socket.create_connection(split_host_port(address), accept_s)
     except ConnectionRefusedError:
         return Presence.UNKNOWN
     except OSError, ValueError:
@@ -47,6 +56,7 @@ def _probe_host(address: str, ids: Collection[str], tls: ssl.SSLContext | None) 
         if tls is None:
             return Presence.HOST
         try:
+            connection.settimeout(ANSWER_S)
             with tls.wrap_socket(connection) as session:
                 identity = identity_of(session.getpeercert())
         except TimeoutError:  # A stalled host accepts connections, and its units keep running.

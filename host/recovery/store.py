@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import time
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from brain.restore import refound, replay
 from brain.store import Store, prefix_end
 from brain.wal import DamagedLogError
 from fleet.records import AGENTS, ALIVE, LOCKS, MACHINES, ORDERS, PLACES, REBALANCE, STATES, UPDATES, key_of, name_in
+from kernel import presence
 from kernel.atomic_file import sync_directory
 from transport import tls
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
@@ -28,6 +30,8 @@ from ..membership import HostError, Membership
 
 #: Seconds that another member has to answer.
 STEP_S = 3.0
+#: Returns further commands for a recovered store, which are saved in the same step.
+type Writes = Callable[[Store], Iterable[commands.Operation]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +67,8 @@ class _ReadOnlyDisk:
 def set_aside(folder: Path, replacement: Path | None = None) -> Path:
     """Rename the old state, and put a replacement or an empty directory in its place; nothing is deleted."""
     aside = folder.with_name(f"raft.{time.strftime('%Y%m%dT%H%M%S')}")
-    os.replace(folder, aside)
+    if presence.exists(folder):  # A crash may have come between the two renames.
+        os.replace(folder, aside)
     if replacement is None:
         folder.mkdir(mode=0o700)
     else:
@@ -83,9 +88,8 @@ def as_machine(folder: Path, membership: Membership, endpoints: list[str]) -> Cl
 
 def read_state(folder: Path, membership: Membership) -> tuple[Store, Config]:
     """Return the store and the members that a stopped host knew last; raises :class:`HostError`."""
+    finish_start_over(folder, membership)
     try:
-        if not (folder / "raft").exists() and (folder / "raft.new").exists():  # interrupted between two renames
-            os.replace(folder / "raft.new", folder / "raft")
         store, config = replay(Journal(_ReadOnlyDisk(folder / "raft")).open())
     except (DamagedLogError, UnknownEntryError, OSError) as error:
         raise HostError(f"the state cannot be read: {error}") from None
@@ -95,26 +99,54 @@ def read_state(folder: Path, membership: Membership) -> tuple[Store, Config]:
 
 
 def start_over(
-    folder: Path, membership: Membership, store: Store, info: tuple[str, str, str], cluster: str
+    folder: Path,
+    membership: Membership,
+    store: Store,
+    info: tuple[str, str, str],
+    cluster: str,
+    writes: Writes | None = None,
 ) -> Recovered:
-    """Found a cluster of this host alone.  The old state stays in place until the new one is on the disk."""
+    """Found a cluster of this host alone.
+
+    The new id in the membership decides: until it is saved nothing has changed, and afterwards
+    :func:`finish_start_over` does the rest.
+    """
     last_revision = store.revision
     forget_machines(store, membership.machine)
+    for command in writes(store) if writes is not None else ():
+        store.apply(store.log_time_ms, command)
     name, data = refound(store, membership.machine, info)
-    fresh = folder / "raft.new"
+    fresh = _fresh_state(folder, cluster)
     try:
-        shutil.rmtree(fresh, ignore_errors=True)
+        for abandoned in folder.glob(_fresh_state(folder, "*").name):
+            shutil.rmtree(abandoned)
         fresh.mkdir(mode=0o700)
         tls.write_private(fresh / name, data)
         sync_directory(fresh)
+        sync_directory(folder)
         membership.cluster = cluster  # members of the old cluster that return are refused
         membership.seeds = {}
         membership.wants_vote = False
         membership.save(folder)
-        aside = set_aside(folder / "raft", fresh)
     except OSError as error:
-        raise HostError(f"{error.filename}: {error.strerror}") from None
-    return Recovered(store.revision, last_revision, len(store.live), str(aside))
+        raise HostError(f"{error.filename or folder}: {error.strerror}") from None
+    return Recovered(store.revision, last_revision, len(store.live), finish_start_over(folder, membership))
+
+
+def finish_start_over(folder: Path, membership: Membership) -> str:
+    """Put the state of the membership's cluster in place if it is not yet, and return where the old one is then."""
+    fresh = _fresh_state(folder, membership.cluster)
+    try:
+        if not presence.exists(fresh):
+            return ""
+        sync_directory(folder)  # The membership must be durable first.
+        return str(set_aside(folder / "raft", fresh))
+    except OSError as error:
+        raise HostError(f"{error.filename or folder}: {error.strerror}") from None
+
+
+def _fresh_state(folder: Path, cluster: str) -> Path:
+    return folder / f"raft.new-{cluster}"
 
 
 def recovery_refusal(folder: Path, membership: Membership, config: Config) -> str:

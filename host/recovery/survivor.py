@@ -14,12 +14,13 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from actors.standby.others import other_machines
 from actors.storage.access import cluster_of, status_of
 from brain import commands
 from brain.store import prefix_end
 from fleet.cluster._standby import heirs
 from fleet.cluster.lineage import LINEAGE, MACHINES_MAX, Lineage, LostMachine, Recovery
-from fleet.records import MACHINES, VOLUMES, MachineRecord, name_in
+from fleet.records import MACHINES, VOLUMES, key_of, name_in
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.storage.status import STATUS
 from fleet.storage.volumes import CLIENTS, REPLICATED, Clients, ReplicatedVolume
@@ -31,7 +32,7 @@ from transport import tls
 from ..membership import HostError, Membership, lock_directory
 from . import probes
 from .backups import Backups, find_backups
-from .store import Recovered, read_state, recovery_refusal, start_over
+from .store import Recovered, Writes, read_state, recovery_refusal, start_over
 
 
 @contextmanager
@@ -49,7 +50,8 @@ def surviving_host(folder: Path, name: str) -> Iterator[Survivor]:
 class Survivor:
     """What a stopped host knows of its cluster.  Only :meth:`recover` changes that."""
 
-    def __init__(self, folder: Path, name: str) -> None:
+    def __init__(self, folder: Path, name: str, asks_members: bool = True) -> None:
+        """Without ``asks_members`` the quorum counts as lost, and the caller must probe :attr:`others`."""
         membership = Membership.load(folder)
         if membership is None:
             raise HostError(f"{folder} belongs to no cluster; --data-dir is the directory of a host that is stopped")
@@ -61,12 +63,8 @@ class Survivor:
         if name != self._info[0]:
             raise HostError(f"--confirm must be the name of this host, {self._info[0]}, not {name!r}")
         #: Why the store needs no recovery.  It is empty if the quorum is lost.
-        self._refusal = recovery_refusal(folder, membership, config)
-        self._others = {machine: LostMachine(machine, info[0], info[1]) for machine, info in config.info}
-        for machine, value in self._scan(MACHINES):
-            record = MachineRecord.load(value)
-            self._others.setdefault(machine, LostMachine(machine, record.name, record.address))
-        del self._others[membership.machine]
+        self._refusal = recovery_refusal(folder, membership, config) if asks_members else ""
+        self._others = other_machines(self._store, dict(config.info), membership.machine)
         is_heir = membership.machine in heirs(sorted(config.voters), sorted(config.learners))
         replaced = [self._others[voter].name for voter in config.voters if is_heir and voter in self._others]
         #: The name of the only voter, if this host is its standby.  It steps aside when it learns of the recovery.
@@ -99,6 +97,11 @@ class Survivor:
         return Lineage((*lineage.recoveries, recovery))
 
     @property
+    def others(self) -> list[LostMachine]:
+        """All other machines of the cluster."""
+        return list(self._others.values())
+
+    @property
     def other_members(self) -> list[Member]:
         """The other machines that have kept copies of the replicated volumes."""
         return [member for member in self._storage.members if member.machine != self._membership.machine]
@@ -118,6 +121,13 @@ class Survivor:
         """The local volumes that only the other machines have."""
         copies = [key.partition("/") for key, _ in self._scan(VOLUMES)]
         return sorted({volume for machine, _, volume in copies if machine in self._others}.difference(self.volumes))
+
+    @property
+    def surviving_volumes(self) -> list[str]:
+        """This machine's local volumes in the applications that have lost others."""
+        applications = {volume.partition(".")[0] for volume in self.lost_volumes if "." in volume}
+        own = {volume for volume, _ in self._scan(key_of(VOLUMES, self._membership.machine, ""))}
+        return sorted(one for one in own.difference(self.lost_volumes) if one.partition(".")[0] in applications)
 
     @property
     def pending_recovery(self) -> Recovery | None:
@@ -182,7 +192,7 @@ class Survivor:
             self._folder, self._storage, machine, [one.address for one in clients if one.machine != machine]
         )
 
-    def recover(self, is_confirmed: bool) -> Recovered:
+    def recover(self, is_confirmed: bool, writes: Writes | None = None) -> Recovered:
         """Found a cluster of this host alone, if necessary.  The host publishes a confirmation at its start."""
         store = self._store
         revision = store.revision
@@ -191,4 +201,4 @@ class Survivor:
             return Recovered(revision, revision, len(store.live), "")
         store.apply(store.log_time_ms, commands.put(LINEAGE, self._lineage.dump()))
         cluster = self._lineage.recoveries[-1].new_cluster
-        return replace(start_over(self._folder, self._membership, store, self._info, cluster), was=revision)
+        return replace(start_over(self._folder, self._membership, store, self._info, cluster, writes), was=revision)

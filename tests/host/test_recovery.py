@@ -199,7 +199,7 @@ def test_the_age_of_the_survivor_and_the_volumes_of_the_lost_machines_are_named_
     write(folder, key_of(VOLUMES, "m2", "shop.db"), VolumeCopy("m2", ()).dump())
     warnings = recover(folder).partition("keys at revision")[0]
     assert "last contact of m1 with the others" in warnings and "out of contact for 21 days" in warnings
-    assert "only copy of shop.db" in warnings and "shop.uploads" not in warnings
+    assert "only copy of shop.db\n" in warnings
 
 
 def test_beside_a_running_host_it_says_how_to_stop_that(folder: Path) -> None:
@@ -232,3 +232,12 @@ def test_a_log_with_a_command_of_a_later_version_is_refused_and_kept(folder: Pat
     files = {path: path.read_bytes() for path in (folder / "raft").iterdir()}
     assert "entry 2 of the store's log has a command 'swap'" in refused(folder, CONFIRMATION)
     assert {path: path.read_bytes() for path in (folder / "raft").iterdir()} == files
+
+
+def test_surviving_volumes_are_named_with_the_command_that_keeps_them(folder: Path) -> None:
+    for machine, volume in ("m1", "shop.rows"), ("m2", "shop.up"), ("m1", "blog.db"), ("m2", "wiki.db"):
+        write(folder, key_of(VOLUMES, machine, volume), VolumeCopy(machine, ()).dump())
+    output = recover(folder)
+    assert "have survived: shop.rows. " in output
+    assert "only the lost ones: 'argosy volume restore shop.up --machine m1'\n" in output
+    assert "cluster takeover" not in output
