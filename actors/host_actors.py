@@ -68,6 +68,8 @@ from .rehearsals.rehearser import Rehearser
 from .replica.membership import DEPARTURE
 from .replica.state import PeerSettings
 from .secret_keys import SecretKeys
+from .standby.copy_keeper import CopyKeeper
+from .standby.messages import COPY_KEEPER
 from .storage.keeper import StorageKeeper
 from .storage.lender import LENDER, SnapshotLender
 from .storage.messages import MOUNTER
@@ -168,6 +170,8 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
         system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
     system.spawn(StandbyImages, identity.id, ports, raft, router, name="standby-images", limit=LIMIT)
+    if ports.volumes is not None and ports.warm_copies is not None:
+        system.spawn(CopyKeeper, ports.volumes, ports.warm_copies, ports.clock, raft, name=COPY_KEEPER, limit=LIMIT)
     system.spawn(Surveyor, identity.id, ports, raft, router, name="surveyor", limit=LIMIT)
     system.spawn(DataFollowers, identity.id, ports, raft, router, name="data-followers", limit=LIMIT)
     system.spawn(Reboots, ports, raft, name="reboots", limit=LIMIT)

@@ -40,3 +40,6 @@ class WarmCopies(Protocol):
 
     def give_way(self, needed: int = 0) -> list[str]:
         """Delete copies until the disk has its reserve and ``needed`` more bytes.  Return their volumes."""
+
+    def free_bytes(self) -> int:
+        """Return the room that is left on the disk of the copies, including its reserve."""

@@ -1,12 +1,28 @@
-"""Chooses the backup from which each local volume would return after a takeover.  Pure."""
+"""Chooses the backup from which each local volume would return after a takeover.  Pure.
+
+The rules are those of ``app restore`` and ``volume restore``. Where these ask whether to take the newest backup or the
+last safe one, this takes the safe one, and says so.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Container, Iterable, Mapping, Sequence
 from enum import StrEnum
+from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from kernel.backups import Snapshot
 from kernel.warm_copies import WarmCopy
 
+from .._url_passwords import without_password
+from ..backups import catalog
+from ..backups import volume_backups as backups
 from ..records import Record
+from ..sizes import format_size
+
+#: The snapshots of each repository by its address, or why it cannot be read.
+type Listings = Mapping[str, Sequence[Snapshot] | str]
 
 
 class Lack(StrEnum):
@@ -26,6 +42,198 @@ class Source(Record, frozen=True, omit_defaults=True):
     application: str = ""
     repository: str = ""  # as the backup's service names it, so show it only through ``without_password``
     newest: WarmCopy | None = None  # the newest usable backup in the repository
-    copy: WarmCopy | None = None  # the finished copy on the standby, which may be older
+    copy: WarmCopy | None = None  # the finished copy on the standby, which may be of another backup
     lack: Lack | None = None
     reason: str = ""  # the lack in words, or else why the copy is missing or older
+    warning: str = ""  # for whoever restores ``newest``: it is unsafe, or a newer backup exists or may exist
+    may_start_empty: bool = False  # Its units fail over without it, because it is a cache or was never written.
+
+
+class Holding(NamedTuple):
+    """A local volume, as the store knows it."""
+
+    volume: str
+    machine: str
+    repository: str = ""  # of the volume's own backups
+    exclusion: str = ""  # why no backup can hold it
+
+
+class Group(NamedTuple):
+    """The local volumes of one application, or a volume outside applications."""
+
+    name: str
+    application: str
+    holdings: tuple[Holding, ...]
+    repository: str = ""  # of the application's backups
+    recorded_time: float = 0.0  # of the data in the newest safe backup that the store remembers there
+    revision: int = 0  # It grows when a backup ends, and when the credentials change.
+
+    @property
+    def repositories(self) -> list[str]:
+        """The addresses that may have its backups."""
+        return sorted({self.repository, *(holding.repository for holding in self.holdings)} - {""})
+
+    def has_news(self, earlier: Group) -> bool:
+        """Return whether the copies may have to change. A backup that merely begins is no news."""
+        is_alike = self.holdings == earlier.holdings and self.repository == earlier.repository
+        return self.revision > earlier.revision or not is_alike
+
+
+class _Backup(NamedTuple):
+    """A backup of an application, or of one volume."""
+
+    id: str
+    time: float
+    repository: str
+    parts: dict[str, Snapshot]  # by volume
+
+    @property
+    def is_safe(self) -> bool:
+        """Whether it may be taken unasked."""
+        return all(part.unsafe in ("", backups.PAUSES_OFF) for part in self.parts.values())
+
+
+def sources_of(group: Group, listings: Listings, copies: Mapping[str, WarmCopy]) -> list[Source]:
+    """Return the source of each volume in a group. ``copies`` has the finished ones by volume."""
+    usable = [
+        _Backup(backup.id, backup.time, group.repository, backup.volumes)
+        for backup in catalog.backups_of(_from_here(listings, group.repository), group.application)
+        if backup.is_complete
+    ]
+    whole = _best(usable)
+    found = []
+    for holding in group.holdings:
+        volume = holding.volume
+        candidates = [backup for backup in usable if volume in backup.parts] + _own_backups(holding, listings)
+        is_part = whole is not None and volume in whole.parts and len(whole.parts) > 1
+        chosen = None if holding.exclusion else whole if is_part else _best(candidates)
+        repository = holding.repository or group.repository
+        source = Source(volume, holding.machine, group.application, repository, copy=copies.get(volume))
+        found.append(_completed(source, group, holding, listings, chosen, candidates))
+    return found
+
+
+def _from_here(listings: Listings, address: str) -> list[Snapshot]:
+    """Leave out other clusters' snapshots, which include those that a replaced cluster made after its recovery."""
+    listing = listings.get(address, ())
+    return [] if isinstance(listing, str) else [snapshot for snapshot in listing if not snapshot.is_foreign]
+
+
+def _own_backups(holding: Holding, listings: Listings) -> list[_Backup]:
+    return [
+        _Backup(snapshot.id, snapshot.time, holding.repository, {holding.volume: snapshot})
+        for snapshot in _from_here(listings, holding.repository)
+        if snapshot.volume == holding.volume and snapshot.is_complete and not (snapshot.series or snapshot.dump)
+    ]
+
+
+def _best(candidates: Iterable[_Backup]) -> _Backup | None:
+    whole = [backup for backup in candidates if not any(part.is_damaged for part in backup.parts.values())]
+    return max(reversed(whole), key=lambda backup: (backup.is_safe, backup.time), default=None)
+
+
+def _completed(
+    source: Source,
+    group: Group,
+    holding: Holding,
+    listings: Listings,
+    chosen: _Backup | None,
+    candidates: list[_Backup],
+) -> Source:
+    """Add the chosen backup to a source, or else its lack."""
+    volume = source.volume
+    if holding.exclusion:
+        return replace(source, lack=Lack.NO_BACKUP, reason=holding.exclusion)
+    addresses = [address for address in (group.repository, holding.repository) if address]
+    errors = {address: error for address in addresses if isinstance(error := listings[address], str)}
+    unreadable = "; ".join(_about_unreadable(address, error) for address, error in errors.items())
+    part = chosen.parts[volume] if chosen is not None else None
+    if errors and (part is None or (source.copy is not None and source.copy.data_time > part.time)):
+        return replace(source, repository=next(iter(errors)), lack=Lack.UNREADABLE, reason=unreadable)
+    snapshots = [snapshot for address in addresses for snapshot in _from_here(listings, address)]
+    dump = _newer_dump(snapshots, volume, part)
+    if dump is not None and (part is None or not part.series):
+        advice = f"'argosy volume dump {volume}' prints it"
+        return replace(source, lack=Lack.ONLY_DUMP, reason=f"its newest backup is only a dump; {advice}")
+    if chosen is None or part is None:
+        if source.copy is not None and addresses and not _has_outlived_backups(source.copy, group, snapshots):
+            reason = f"{without_password(source.repository)} no longer has a usable backup of it"
+            return replace(source, lack=Lack.UNREADABLE, reason=reason)
+        reason = f"{without_password(source.repository)} has no usable backup of it from this cluster"
+        return replace(source, lack=Lack.NO_BACKUP, reason=reason if addresses else "no backups of it are set up")
+    warnings = [backups.warning(replace(part, id=chosen.id)), _about_newer(volume, part, candidates, group), unreadable]
+    newest = WarmCopy(volume, part.id, chosen.id, part.time)
+    if source.copy is not None and source.copy.snapshot == part.id:
+        newest = replace(newest, size=source.copy.size)
+    return replace(source, repository=chosen.repository, newest=newest, warning="; ".join(filter(None, warnings)))
+
+
+def _about_unreadable(address: str, error: str) -> str:
+    share = " (a directory must be a share that both servers mount)" if address.startswith(("/", "local:")) else ""
+    return f"the standby cannot read {without_password(address)}{share}: {error}"
+
+
+def _newer_dump(snapshots: Sequence[Snapshot], volume: str, part: Snapshot | None) -> Snapshot | None:
+    """Return the volume's newest dump, if the run that made it has saved no files, and no later run has."""
+    own = [snapshot for snapshot in snapshots if snapshot.volume == volume and snapshot.is_complete]
+    with_files = {snapshot.run for snapshot in own if not snapshot.dump}
+    dumps = (snapshot for snapshot in reversed(own) if snapshot.dump and snapshot.run not in with_files)
+    return next((dump for dump in dumps if part is None or dump.time > part.time), None)
+
+
+def _has_outlived_backups(copy: WarmCopy, group: Group, snapshots: Sequence[Snapshot]) -> bool:
+    """Return whether retention has deleted a copy's backup, as the application's later ones show.
+
+    An empty repository proves nothing, because it may be the mount point of an absent share.
+    """
+    later = (backup for backup in catalog.backups_of(snapshots, group.application) if backup.time > copy.data_time)
+    is_gone = all(snapshot.id != copy.snapshot for snapshot in snapshots)
+    return is_gone and any(backup.is_complete and copy.volume not in backup.volumes for backup in later)
+
+
+def _about_newer(volume: str, part: Snapshot, candidates: list[_Backup], group: Group) -> str:
+    """Say why the data is older than the user may expect."""
+    latest = max(candidates, key=lambda backup: backup.time)
+    if (newer := latest.parts[volume]).time > part.time:
+        flaw = next((one.unsafe for one in latest.parts.values() if one.unsafe), "")
+        why = f"is unsafe ({flaw})" if flaw else "lacks the application's other volumes"
+        command = f"argosy volume restore {volume} --snapshot {newer.id[:8]}"
+        return f"the newer backup {latest.id[:8]} {why}; '{command}' restores it"
+    if latest.time < group.recorded_time:
+        return "the cluster has recorded a newer backup of the application, in which the standby does not find it"
+    return ""
+
+
+def is_outdated(source: Source, now: float) -> bool:
+    """Return whether the copy is to be brought up to ``newest``.
+
+    A copy whose backup has been lost is not set back to an earlier one, because it may be all that is left of it.
+    """
+    if source.newest is None or source.copy is None:
+        return source.newest is not None
+    return source.copy.snapshot != source.newest.snapshot and not source.newest.data_time < source.copy.data_time <= now
+
+
+def with_room(sources: Sequence[Source], lost: Container[str], free_bytes: int) -> list[Source]:
+    """Mark the volumes of the ``lost`` machines that do not fit together. A volume takes the place of its copy.
+
+    An application starts only with all its volumes, so the room goes to whole ones, the smallest first.
+    """
+    needs: dict[str, int] = {}
+    for source in sources:
+        if source.machine in lost and source.newest is not None:
+            growth = source.newest.size - (source.copy.size if source.copy is not None else 0)
+            name = source.application or source.volume
+            needs[name] = needs.get(name, 0) + max(0, growth)
+    reasons = {}
+    for name, needed in sorted(needs.items(), key=lambda pair: pair[1]):
+        if needed > max(0, free_bytes):
+            reasons[name] = f"{name} needs {format_size(needed)} more, and {format_size(max(0, free_bytes))} are left"
+        else:
+            free_bytes -= needed
+    return [
+        replace(source, lack=Lack.NO_ROOM, reason=reason)
+        if source.machine in lost and source.newest and (reason := reasons.get(source.application or source.volume))
+        else source
+        for source in sources
+    ]

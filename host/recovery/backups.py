@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from contextlib import suppress
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from brain.store import Store, prefix_end
+from actors.backups.repositories import chosen_repositories
+from brain.store import Store
 from fleet._url_passwords import without_password
 from fleet.backups import volume_backups as backups
 from fleet.backups.catalog import MANIFEST, application_of, backups_of
 from fleet.backups.parts import oldest_data
 from fleet.cluster.keyring import Keyring, SecretError
 from fleet.rebuild.catalog import CLUSTER_STATE
-from fleet.records import SECRETS, UNITS, UnitRecord, key_of, name_in
-from fleet.troubles.overdue_backups import is_backup
-from fleet.unitfile import parser
+from fleet.records import SECRETS, key_of
 from kernel.backups import Snapshot
 from kernel.ports import VolumeError
 from runners.storage.sealing import SealedFile, SealError
@@ -48,7 +46,7 @@ class Backups:
 def find_backups(folder: Path, store: Store, clusters: Collection[str]) -> Backups:
     """Return the backups that were made under these ids.  A repository that fails must not prevent a recovery."""
     found = Backups()
-    for address in sorted(set(_repositories(store))):
+    for address in sorted({address for _, address in chosen_repositories(store)}):
         shown = without_password(address)
         try:
             snapshots = _list(folder, store, address)
@@ -68,18 +66,6 @@ def _data_time(snapshot: Snapshot, snapshots: list[Snapshot]) -> float:
     """Return the time of a backup's data. An application's manifest is written only after all its volumes."""
     of_application = backups_of(snapshots, application_of(snapshot.series))
     return next((oldest_data(backup) for backup in of_application if backup.id == snapshot.id), snapshot.time)
-
-
-def _repositories(store: Store) -> Iterator[str]:
-    """Yield the addresses that administrators have chosen.  restic runs as root, and gets the cluster's credentials."""
-    for key, item in store.range(UNITS, prefix_end(UNITS)):
-        unit = name_in(UNITS, key)
-        content = UnitRecord.load(item.value).content
-        if is_backup(unit, content):
-            with suppress(ValueError):
-                spec = parser.load_shared(unit, content)
-                if spec.container is None and not spec.user:
-                    yield backups.repository_in(content)
 
 
 def _list(folder: Path, store: Store, address: str) -> list[Snapshot]:

@@ -46,6 +46,9 @@ class SimWarmCopies(WarmCopies):
             self.remove(gone[-1])
         return gone
 
+    def free_bytes(self) -> int:
+        return self.room - _size(self.copies)
+
 
 def _size(copies: dict[str, tuple[WarmCopy, bytes]]) -> int:
     return sum(len(data) for _, data in copies.values())
