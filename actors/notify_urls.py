@@ -1,24 +1,50 @@
-"""Reads the URLs of notification targets and of the heartbeat from the cluster's secrets, on a voter."""
+"""Reads the URLs of notification targets and of the heartbeat from the cluster's secrets, and sends to a target."""
 
 from __future__ import annotations
 
+import logging
+from functools import partial
+
 from fleet.cluster.keyring import SecretError
 from fleet.notify.heartbeat import HEARTBEAT_SECRET
-from fleet.notify.records import SECRETS_PREFIX
+from fleet.notify.port import Message, Outcome, Sender
+from fleet.notify.records import SECRETS_PREFIX, Target
 from fleet.records import SECRETS, key_of
+from kernel._defects import report_if_defect
 from kernel.errors import Missing
 
 from .replica.messages import Range
 from .secret_keys import Decrypt
 from .store_client import StoreClient
 
+logger = logging.getLogger("argosy.notify")
+
 #: Seconds for a request about a secret, which may go to all voters.
 SECRET_S = 15.0
 
 
-async def read_url(actor: StoreClient, target: str) -> str:
+async def send_to(
+    actor: StoreClient, sender: Sender, name: str, target: Target, message: Message, linearizable: bool = True
+) -> Outcome:
+    """Make one attempt to deliver a message, and log an error that differs from the last one."""
+    outcome: Outcome
+    try:
+        url = await read_url(actor, name, linearizable)
+    except Missing as error:
+        outcome = Outcome(str(error))
+    except Exception as error:
+        report_if_defect(error)
+        outcome = Outcome(f"its URL could not be read from the store: {error}")
+    else:
+        outcome = await actor.outcome(partial(sender.send, url, message))
+    if outcome.error and (target.last is None or target.last.error != outcome.error):
+        logger.warning("notifications do not reach the target %s: %s", name, outcome.error)
+    return outcome
+
+
+async def read_url(actor: StoreClient, target: str, linearizable: bool = True) -> str:
     """The URL of a target; raises :class:`Missing` if it is gone, or if its key is."""
-    return await _read(actor, SECRETS_PREFIX + target, f"argosy notify add --name {target}")
+    return await _read(actor, SECRETS_PREFIX + target, f"argosy notify add --name {target}", linearizable)
 
 
 async def read_heartbeat_url(actor: StoreClient) -> str:
@@ -26,8 +52,8 @@ async def read_heartbeat_url(actor: StoreClient) -> str:
     return await _read(actor, HEARTBEAT_SECRET, "argosy notify heartbeat")
 
 
-async def _read(actor: StoreClient, name: str, again: str) -> str:
-    _, found = await actor.ask(actor.raft_ref, Range(key_of(SECRETS, name), linearizable=True), 6.0)
+async def _read(actor: StoreClient, name: str, again: str, linearizable: bool = True) -> str:
+    _, found = await actor.ask(actor.raft_ref, Range(key_of(SECRETS, name), linearizable=linearizable), 6.0)
     if not found:
         raise Missing(f"its URL is not stored; give it again: {again}")
     try:

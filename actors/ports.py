@@ -90,6 +90,8 @@ class Ports:
     local_addresses: LocalAddresses | None = None
     #: None where only the store runs
     paths: PathMemory | None = None
+    #: what a standby has announced; None where only the store runs
+    alarm: PrivateFile | None = None
     #: None where only the store runs
     completeness: Completeness | None = None
     #: None where only the store runs

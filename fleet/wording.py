@@ -1,8 +1,9 @@
-"""Lists and numbers as messages spell them.  Pure."""
+"""Lists, numbers and times as messages spell them.  Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 
 
 def first_of(names: Sequence[str], most: int, separator: str = ", ") -> str:
@@ -18,3 +19,8 @@ def first_lines(lines: Sequence[str], most: int, kind: str = "") -> list[str]:
 def counted(count: int, one: str, many: str = "") -> str:
     """Return ``1 day`` or ``2 days``; ``many`` is for a plural that does not just add an s."""
     return f"{count} {one if count == 1 else many or f'{one}s'}"
+
+
+def utc(moment: float) -> str:
+    """Return a Unix time as ``2025-01-31 23:59:59 UTC``."""
+    return f"{datetime.fromtimestamp(moment, UTC):%Y-%m-%d %H:%M:%S} UTC"

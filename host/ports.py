@@ -79,6 +79,7 @@ class HostPorts(StorePorts):
         self._storage_servers = HostStorageServers(folder)
         self._files = ShippedFiles(root_of(folder), boot_id)
         self._events = SqliteArchive(folder / "events" / "events.db", machine)
+        self._alarm = tls.PrivateFile(folder / "alarm.json")
         self._meter = HostMeter(folder, config.engine)
         self._etcd = _etcd_client(config) if config.store else None
         self._slots = _slots(config, folder, reboot)
@@ -119,6 +120,7 @@ class HostPorts(StorePorts):
             etcd=self._etcd,
             issuer=HostIssuer(),
             sender=HostSender(),
+            alarm=self._alarm,
             proxy=self._proxy,
             announcer=self._announcer,
             providers=HostProviders(),

@@ -76,6 +76,8 @@ class Handshake:
         self._may_guest = may_guest
         self.state = State.WAITING
         self.peer: Hello | None = None
+        #: The hello of a peer that was refused because it belongs to another cluster.
+        self.stranger: Hello | None = None
 
     def _move(self, event: str) -> None:
         step = TRANSITIONS.get((self.state, event))
@@ -115,6 +117,7 @@ class Handshake:
             if not self._may_guest:
                 raise HandshakeError("guests are not accepted here")
         elif self._cluster not in (None, cluster) and not (role == CLIENT and not cluster):
+            self.stranger = Hello(cluster, machine, incarnation, role, lane, high)
             raise HandshakeError(f"the peer belongs to cluster {cluster}, this host to {self._cluster}")
         if self._identity is not None and role != GUEST:
             name, allowed = self._identity

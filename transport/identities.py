@@ -39,10 +39,10 @@ async def identify(address: str, tls: ssl.SSLContext, cluster: str, own: Hello) 
     return None
 
 
-async def cluster_at(address: str, machine: str, tls: ssl.SSLContext | None, cluster: str) -> str:
+async def cluster_at(address: str, machine: str, tls: ssl.SSLContext | None, own: Hello) -> str:
     """Return the id of a machine's cluster, or an empty string if that machine does not answer at the address.
 
-    If it is not ``cluster``, the handshake is left incomplete, so that the machine notices a stranger.
+    A machine of another cluster gets the hello ``own``, which it refuses, and so notices a stranger.
     """
     with suppress(OSError, FrameError, ValueError):
         reader, writer = await asyncio.open_connection(*split_host_port(address), ssl=tls)
@@ -54,8 +54,8 @@ async def cluster_at(address: str, machine: str, tls: ssl.SSLContext | None, clu
                     hello = Handshake(None, identity, may_guest=False).receive(payload)
                     if (hello.machine, hello.role) != (machine, MACHINE) or (tls is not None and identity is None):
                         return ""
-                    if hello.cluster == cluster:
-                        writer.write(frame(Hello("", "", "", GUEST, 0).encode()))
+                    answer = Hello("", "", "", GUEST, 0) if hello.cluster == own.cluster else own
+                    writer.write(frame(answer.encode()))
                     return hello.cluster
     return ""
 
@@ -80,8 +80,9 @@ class HostNet(TcpNet):
         super().__init__(loop, own.cluster, own.machine, own.incarnation, draw, *tls, own.role, peer_tls)
         #: gets the IP address of each other host that connects with this one's identity
         self.on_twin: Callable[[str], None] = lambda address: None
-        #: gets the name in the certificate of each peer whose link ends before the handshake is complete
-        self.on_stranger: Callable[[str], None] = lambda name: None
+        #: gets the name in the certificate of each peer whose link ends before the handshake is complete, and its
+        #: hello if that names another cluster
+        self.on_stranger: Callable[[str, Hello | None], None] = lambda name, hello: None
         self._listed: dict[str, str] = {}
         self._moves: dict[str, _Move] = {}
         self._displaced: dict[_Link, _Link] = {}  # by the link that took its place: that of another incarnation
@@ -138,6 +139,6 @@ class HostNet(TcpNet):
         earlier = self._displaced.pop(link, None)
         super().lost(link, error)
         if link.peer is None and link.held_back is None and link.handshake is not None:
-            self.on_stranger(link.client.name)
+            self.on_stranger(link.client.name, link.handshake.stranger)
         if earlier is not None and not earlier.closed:
             self._callers.setdefault((earlier.name, earlier.lane), earlier)

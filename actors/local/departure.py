@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import signal
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from fleet import workloads
 from fleet.storage.daemons import STORAGE_UNITS
@@ -36,7 +37,14 @@ _REMEDY = "'apt remove argosy' or a reboot ends everything that Argosy has start
 
 @dataclass(frozen=True, slots=True)
 class StopLeftovers:
-    """Ask to stop the units that have no supervisor.  Answer: those that may still run."""
+    """Ask to stop the units that have no supervisor.  Answer: :class:`Swept`."""
+
+
+class Swept(NamedTuple):
+    """What has become of the units without a supervisor."""
+
+    left: list[str]  # those that may still run
+    was_any_running: bool
 
 
 class Sweeper(Actor):
@@ -47,11 +55,11 @@ class Sweeper(Actor):
         self._ports = ports
 
     @handles(StopLeftovers)
-    async def _on_stop_leftovers(self, _: StopLeftovers) -> list[str]:
+    async def _on_stop_leftovers(self, _: StopLeftovers) -> Swept:
         return await self._stop_unsupervised()
 
-    async def _stop_unsupervised(self) -> list[str]:
-        """Stop what an earlier host process has left, and return the units that may still run.
+    async def _stop_unsupervised(self) -> Swept:
+        """Stop what an earlier host process has left.
 
         A host that starts after the removal cannot read its placements, so these units have no supervisors.
         """
@@ -64,7 +72,8 @@ class Sweeper(Actor):
         await self._await_end(leftovers, _KILL_S)
         for leftover in leftovers:
             leftover.close()
-        return [leftover.unit for leftover in leftovers if not leftover.has_ended]
+        left = [leftover.unit for leftover in leftovers if not leftover.has_ended]
+        return Swept(left, any(leftover.was_running for leftover in leftovers))
 
     async def _await_end(self, leftovers: list[_Leftover], seconds: float) -> None:
         deadline = self.now() + seconds
@@ -102,7 +111,7 @@ class Departure(Sweeper):
         if not any(type(answer) is list and len(answer) == 3 and answer[1] for answer in answers):
             return f"no voter has a record of the removal, so its units keep running; {_REMEDY}"
         logger.warning("this machine was removed from the cluster: stopping its units")
-        left = await self._stop_unsupervised()
+        left, _ = await self._stop_unsupervised()
         left += await self.ask(self._machine_ref, ShutDown(_STOP_S, keeps_storage=True), 2 * _STOP_S)
         if left:
             return f"these units could not be stopped: {', '.join(sorted(left)[:20])}; {_REMEDY}"
@@ -114,6 +123,7 @@ class _Leftover:
 
     def __init__(self, actor: Actor, runner: workloads.Runner, unit: str) -> None:
         self.unit = unit
+        self.was_running = False
         self.has_ended = False
         self.is_lost = False
         # Without the lease, a handle with a fence would kill the unit before it can save its data.
@@ -122,6 +132,7 @@ class _Leftover:
     def _on_event(self, event: workloads.Event) -> None:
         match event:
             case workloads.Hello(empty=False):
+                self.was_running = True
                 self.send(signal.SIGTERM)
             case workloads.Hello() | workloads.Empty() | workloads.Lost(gone=True):
                 self.has_ended = True

@@ -47,8 +47,10 @@ class Rejected:
 
 def depart(system: System, error: Exception, voters: Iterable[str]) -> None:
     """End a host that the voters reject, with this error.  One that runs only the store ends at once."""
+    rejected = Rejected(error, tuple(sorted(voters)))
+    system.publish(rejected)
     departure = system.find(DEPARTURE)
-    if departure is None or not departure.offer(Rejected(error, tuple(sorted(voters)))):
+    if departure is None or not departure.offer(rejected):
         system.fatal(error)
 
 

@@ -44,7 +44,7 @@ _STYLES = {Severity.CRITICAL: "bold red", Severity.WARNING: "bold yellow"}
     multiple=True,
     metavar="ID",
     help=f"Accept a piece of advice for good, instead of checking; repeatable. The ID {ONE_SERVER} stands for all "
-    "advice that needs more servers.",
+    "advice that needs more servers. A report of late writes is accepted until there are newer ones.",
 )
 @click.option("--no-accept", multiple=True, metavar="ID", help="Undo --accept; repeatable.")
 @click.option("--verbose", "-v", is_flag=True, help="Print every finding in full, as in a pipe.")

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
 from msgspec import Struct
 
+from kernel.backups import Snapshot
+
 from ..records import Record
-from .lineage import Lineage
+from .lineage import VOLUMES_MAX, Lineage
 
 #: :class:`LateWrites` by the id that the lost machine had.
 LATE_WRITES = b"/_argosy/late-writes/"
-#: The most volumes that are named of one machine.
-VOLUMES_MAX = 50
 
 
 class Sighting(Struct, frozen=True):
@@ -50,7 +52,7 @@ def noted(lineage: Lineage, known: LateWrites | None, sighting: Sighting) -> Lat
     if known is None and not is_late:
         return None
     known = known or LateWrites(machine.name, recovery.time, sighting.at)
-    volumes = {*known.volumes, *(sighting.volumes if is_late else ())}
+    volumes = {*known.volumes, *((sighting.volumes or machine.volumes) if is_late else ())}
     return LateWrites(
         name=known.name,
         recovered_at=known.recovered_at,
@@ -60,3 +62,22 @@ def noted(lineage: Lineage, known: LateWrites | None, sighting: Sighting) -> Lat
         kept_in=sighting.kept_in or known.kept_in,
         accepted_until=known.accepted_until,
     )
+
+
+def late_backups(lineage: Lineage, snapshots: Iterable[Snapshot]) -> Iterator[Sighting]:
+    """Yield the backups that replaced clusters have made after their recoveries.
+
+    A backup does not name its machine.  It counts for the one that had its volume, or else for the first voter.
+    """
+    recoveries = {recovery.old_cluster: recovery for recovery in lineage.recoveries if recovery.lost}
+    owners = {
+        (cluster, volume): machine.id
+        for cluster, recovery in recoveries.items()
+        for machine in recovery.lost
+        for volume in machine.volumes
+    }
+    for snapshot in snapshots:
+        recovery = recoveries.get(snapshot.cluster)
+        if recovery is not None and snapshot.time > recovery.time:
+            machine = owners.get((snapshot.cluster, snapshot.volume), recovery.lost[0].id)
+            yield Sighting(machine, snapshot.time, is_backup=True)

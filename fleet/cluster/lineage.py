@@ -16,6 +16,8 @@ LINEAGE = b"/_argosy/lineage"
 REPLACES_TAG = "argosy-replaces="
 #: The most lost machines that are remembered of one recovery.  Voters come first.
 MACHINES_MAX = 1000
+#: The most volumes that are remembered of one lost machine.
+VOLUMES_MAX = 50
 
 
 class LostMachine(Record, frozen=True):
@@ -24,6 +26,7 @@ class LostMachine(Record, frozen=True):
     id: str
     name: str
     address: str  # of its transport
+    volumes: tuple[str, ...] = ()  # its local ones
 
 
 class Recovery(Record, frozen=True):

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
 from kernel.backoff import Backoff
 
-from .port import Outcome
-from .records import Result, Target
+from .messages import compose
+from .port import Message, Outcome
+from .records import Notice, Result, Target
+from .services import stored_service
 
 #: Seconds after the first failure; they double with each further one, up to the second value.
 RETRY_S = 5.0
@@ -32,6 +36,12 @@ def last_result(target: Target, test: Result | None) -> Result | None:
 def begun(target: Target) -> Target:
     """A target during an attempt.  If another was under way, nobody knows how that has ended."""
     return replace(target, is_sending=True, may_repeat=target.may_repeat or target.is_sending)
+
+
+def next_message(target: Target, notices: Sequence[Notice], cluster: str, standby: str = "") -> tuple[Message, int]:
+    """The message with the first of the notices that a target lacks, and the number of the last one in it."""
+    service = stored_service(target.service, target.chars_max)
+    return compose(notices, service, cluster, notices[0].number - target.sent - 1, target.may_repeat, standby)
 
 
 def finished(target: Target, number: int, outcome: Outcome, now: float) -> Target:

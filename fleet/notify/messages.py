@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
 
 from .._output import withheld
 from .._url_passwords import without_credentials
 from ..troubles.kinds import KINDS, NOTIFIED
+from ..wording import utc
 from .port import Message
 from .records import Group, Notice
 from .services import Service
@@ -53,18 +53,23 @@ def whole_or_none(text: str) -> str:
 
 
 def compose(
-    notices: Sequence[Notice], service: Service, cluster: str, dropped: int = 0, may_repeat: bool = False
+    notices: Sequence[Notice],
+    service: Service,
+    cluster: str,
+    dropped: int = 0,
+    may_repeat: bool = False,
+    standby: str = "",
 ) -> tuple[Message, int]:
     """One message with as many of the first notices as fit, and the number of the last of them.
 
-    ``dropped``: how many notices before these the target has missed.
+    ``dropped``: how many notices before these the target has missed.  ``standby``: one that sends its own.
     """
     parts = [_REPEAT] if may_repeat else []
     if dropped:
         parts.append(f"{dropped} earlier notices could not be delivered; argosy events shows what happened.")
     taken: list[Notice] = []
     for notice in notices:
-        lines = (without_credentials(withheld(line)) for line in _lines(notice, cluster))
+        lines = (without_credentials(withheld(line)) for line in _lines(notice, cluster, standby))
         text = _disarmed("\n".join(lines), service)
         if taken and sum(len(part) + 2 for part in parts) + len(text) > service.chars_max:
             break
@@ -101,9 +106,9 @@ def _heading(group: Group, cluster: str) -> str:
     return f"resolved: {text}" if group.has_ended and not group.is_removed else text
 
 
-def _lines(notice: Notice, cluster: str) -> Iterator[str]:
-    moment = datetime.fromtimestamp(notice.at, UTC)
-    yield f"Cluster {cluster[:8]}, notice {notice.number}, {moment:%Y-%m-%d %H:%M:%S} UTC"
+def _lines(notice: Notice, cluster: str, standby: str) -> Iterator[str]:
+    origin = f", from the standby {one_line(standby)}" if standby else ""
+    yield f"Cluster {cluster[:8]}, notice {notice.number}, {utc(notice.at)}{origin}"
     for group in notice.groups:
         label = "Resolved" if group.has_ended else "Updated" if group.kind == UPDATE_LIVE else "Trouble"
         if group.is_removed:

@@ -155,6 +155,12 @@ KINDS = {
         "It clears when you use or forget the old copy. Also while a service's volume has data under "
         "[another host name](compose.md#host-names).",
     ),
+    Kind.LATE_WRITES: Row(
+        Check.BACKUPS,
+        ("late writes on", "machines with late writes"),
+        "A server has run, changed its volumes or made a backup after a takeover or a recovery replaced it. It "
+        "stays until you accept it with `doctor --accept`, and returns if the server does so again.",
+    ),
     Kind.BACKUP_FAILED: Row(
         Check.BACKUPS,
         ("failed backup of", "failed backups"),

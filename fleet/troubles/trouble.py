@@ -32,6 +32,7 @@ class Kind(StrEnum):
     ROUTE_DOWN = "route-down"
     SECRET_MISSING = "secret-missing"  # noqa: S105 - not a password
     VOLUME_LEFT = "volume-left"  # on a lost machine, by a unit that has started empty on another
+    LATE_WRITES = "late-writes"  # by a machine that a recovery has left behind
     BACKUP_FAILED = "backup-failed"
     BACKUP_OVERDUE = "backup-overdue"
     CERTIFICATE = "certificate"  # of a host or of the ingress: it cannot be renewed, or has expired

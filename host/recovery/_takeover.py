@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
+import time
 from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from actors.leader.leader_actor import LeaderActor
-from actors.local.departure import StopLeftovers, Sweeper
+from actors.local.departure import StopLeftovers, Sweeper, Swept
 from actors.machine import ShutDown
 from actors.ports import Ports
 from actors.replica.messages import ReplicaStatus, Status
@@ -23,6 +25,7 @@ from kernel.actor import Ref
 from kernel.dispatch import LoopDispatcher
 from kernel.system import System
 from transport import tls
+from transport.handshake import MACHINE, Hello
 from transport.identities import cluster_at
 
 from ..addresses import ask
@@ -35,6 +38,14 @@ logger = logging.getLogger("argosy.host")
 ANSWER_S = 3.0
 ASK_S = 5.0
 _FILE = "standbys.json"
+#: In the place of its incarnation, a replaced host's hello says how many milliseconds ago its units last ran.
+_IDLE = re.compile(r"idle-ms=([0-9]{1,15})")
+
+
+def idle_s(hello: Hello | None) -> float | None:
+    """Return for how long a replaced only voter has run nothing, or None if the hello is not that of one."""
+    said = _IDLE.fullmatch(hello.incarnation) if hello is not None else None
+    return int(said[1]) / 1000 if said else None
 
 
 class _Replaced(HostError):
@@ -55,6 +66,7 @@ class _Known(Record, frozen=True):
     cluster: str
     standbys: tuple[_Standby, ...] = ()
     successor: str = ""  # the name of the standby that has taken over
+    swept_at: float = 0.0  # when this host last stopped units that had outlived their host process
 
 
 class TakeoverWatch:
@@ -62,6 +74,8 @@ class TakeoverWatch:
 
     def __init__(self, folder: Path, membership: Membership) -> None:
         cluster = membership.cluster
+        self._machine = membership.machine
+        self._lease = folder / "lease"
         self._path = folder / _FILE
         self._identity = folder / "identity" if membership.secure else None
         self._known = _Known(cluster)
@@ -70,19 +84,32 @@ class TakeoverWatch:
                 self._known = stored
         self._saved = self._known
 
-    async def is_replaced(self) -> bool:
+    async def is_replaced(self, is_running: bool = False) -> bool:
         """Ask the standbys, even if the answer is known: that is how the recovered cluster learns to raise an alert."""
-        await asyncio.gather(*map(self._ask, self._known.standbys))
+        idle_ms = 0 if is_running else max(1, round(1000 * (time.time() - self._ran_until())))
+        own = Hello(self._known.cluster, self._machine, f"idle-ms={idle_ms}", MACHINE, 0)
+        await asyncio.gather(*(self._ask(standby, own) for standby in self._known.standbys))
         await self._save()
         return bool(self._known.successor)
 
-    async def _ask(self, standby: _Standby) -> None:
-        cluster = self._known.cluster
+    def _ran_until(self) -> float:
+        """An only voter renews its lease for as long as its host runs."""
+        with suppress(OSError):
+            return max(self._known.swept_at, self._lease.stat().st_mtime)
+        return self._known.swept_at
+
+    async def tell(self, swept: Swept) -> None:
+        """Let the successor know if units have been running without a host process."""
+        if swept.was_any_running:
+            self._known = replace(self._known, swept_at=time.time())
+            await self.is_replaced(is_running=bool(swept.left))
+
+    async def _ask(self, standby: _Standby, own: Hello) -> None:
         with suppress(OSError, tls.IdentityError):  # A timeout is among the first.
             # The files are read each time, because the certificate may have been renewed.
             context = tls.client_context(self._identity) if self._identity is not None else None
             async with asyncio.timeout(ANSWER_S):
-                if await cluster_at(standby.address, standby.id, context, cluster) not in ("", cluster):
+                if await cluster_at(standby.address, standby.id, context, own) not in ("", own.cluster):
                     self._known = replace(self._known, successor=standby.name)
 
     async def _save(self) -> None:
@@ -102,7 +129,7 @@ class TakeoverWatch:
                 members = heirs(status.voters, status.learners) if status.id in status.voters else []
                 standbys = (_Standby(one, status.name_of(one), status.info[one].address) for one in members)
                 self._known = replace(self._known, standbys=tuple(standbys))
-            if await self.is_replaced():
+            if await self.is_replaced(is_running=True):
                 return
             await asyncio.sleep(ASK_S)
 
@@ -118,11 +145,11 @@ class TakeoverWatch:
 
 
 async def stop_leftovers(ports: Ports, name: str) -> list[str]:
-    """Stop the units of an earlier host process, with no other actor running.  Return those that may still run."""
+    """Stop the units of an earlier host process, with no other actor running."""
     system = System(name, {"loop": LoopDispatcher(asyncio.get_running_loop())}, lambda error: logger.error("%s", error))
     try:
-        left: list[str] = await ask(system.spawn(Sweeper, ports, name="sweeper"), StopLeftovers())
-        return left
+        swept: Swept = await ask(system.spawn(Sweeper, ports, name="sweeper"), StopLeftovers())
+        return swept.left
     finally:
         system.stop()
 

@@ -6,11 +6,15 @@ import asyncio
 import logging
 import math
 import time
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from actors.ingress.inheritance import inherit, reclaim
 from actors.replica.messages import Propose, Query, Range
+from actors.standby import late_writes
 from brain import commands
+from fleet.cluster.late_writes import Sighting
 from fleet.cluster.lineage import LINEAGE, Lineage
 from fleet.problem_codes import ProblemCode
 from fleet.troubles.report import some
@@ -18,9 +22,10 @@ from kernel.actor import Ref
 from kernel.errors import Failed
 from kernel.problems import Problems
 from runners.storage.lineage import read_lineage, write_lineage
+from transport.handshake import Hello
 
 from ..addresses import RETRY_S, ask
-from ._takeover import ANSWER_S, ASK_S
+from ._takeover import ANSWER_S, ASK_S, idle_s
 
 logger = logging.getLogger("argosy.host")
 
@@ -44,15 +49,22 @@ class LineageKeeper:
         self._lost = self._lineage.lost
         self._heard_at: dict[str, float] = {}  # by the name of a lost machine
         self._reclaim_at: dict[str, float] = {}  # by the id of a lost machine that has returned
+        self._sightings: dict[str, Sighting] = {}  # those that are not stored yet, by the id of a lost machine
+        self._has_sighting = asyncio.Event()
 
-    def saw_stranger(self, machine: str) -> None:
+    def saw_stranger(self, machine: str, hello: Hello | None) -> None:
         """Note a machine that has proved its identity, but has not completed the handshake."""
-        if machine in self._lost:
-            name = self._lost[machine].name
-            now = time.monotonic()
-            # Only once for each return: machines that do not step aside would make the address go back and forth.
-            if now >= self._heard_at.get(name, -math.inf) + REPORT_S:
-                self._reclaim_at[machine] = now + _STEPPED_ASIDE_S
+        if machine not in self._lost:
+            return
+        if (idle := idle_s(hello)) is not None:
+            self._sightings[machine] = Sighting(machine, time.time() - idle)
+            self._has_sighting.set()
+        name = self._lost[machine].name
+        now = time.monotonic()
+        # Only once for each return: machines that do not step aside would make the address go back and forth.
+        if now >= self._heard_at.get(name, -math.inf) + REPORT_S:
+            self._reclaim_at[machine] = now + _STEPPED_ASIDE_S
+        if not idle:  # Otherwise it steps aside before it starts anything.
             self._heard_at[name] = now
             self._report()
 
@@ -63,6 +75,7 @@ class LineageKeeper:
         while True:
             try:
                 is_final = is_final or await self._synchronize()
+                await self._store_sightings()
                 await self._reclaim()
             except Exception as error:  # There is no quorum yet, or the disk is full.
                 logger.debug("the cluster's lineage was not synchronized: %s", error)
@@ -72,7 +85,9 @@ class LineageKeeper:
                     return
                 pause = SYNC_S
             self._report()
-            await asyncio.sleep(pause)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._has_sighting.wait(), pause)
+            self._has_sighting.clear()
 
     async def _synchronize(self) -> bool:
         """Return whether the stored lineage is confirmed, after which it does not change.
@@ -95,6 +110,14 @@ class LineageKeeper:
         result = await ask(self._raft, Propose(commands.txn(guards, [*steps, commands.put(LINEAGE, lineage.dump())])))
         if not result["succeeded"]:
             raise Failed("the ingress was changed at the same time")
+
+    async def _store_sightings(self) -> None:
+        for sighting in list(self._sightings.values()):
+            guards, steps = await ask(self._raft, Query(partial(late_writes.report, sightings=[sighting])))
+            if steps and not (await ask(self._raft, Propose(commands.txn(guards, steps))))["succeeded"]:
+                raise Failed("the report of late writes was changed at the same time")
+            if self._sightings[sighting.machine] is sighting:
+                del self._sightings[sighting.machine]
 
     async def _reclaim(self) -> None:
         returned = [machine for machine, due_at in self._reclaim_at.items() if time.monotonic() >= due_at]

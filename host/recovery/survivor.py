@@ -19,7 +19,7 @@ from actors.storage.access import cluster_of, status_of
 from brain import commands
 from brain.store import prefix_end
 from fleet.cluster._standby import heirs
-from fleet.cluster.lineage import LINEAGE, MACHINES_MAX, Lineage, LostMachine, Recovery
+from fleet.cluster.lineage import LINEAGE, MACHINES_MAX, VOLUMES_MAX, Lineage, LostMachine, Recovery
 from fleet.records import MACHINES, VOLUMES, key_of, name_in
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.storage.status import STATUS
@@ -91,7 +91,7 @@ class Survivor:
             time=time.time(),
             last_contact=lease.stat().st_mtime if lease.exists() else 0.0,
             complete_at=LeaseFile(lease).complete_at(),
-            lost=tuple(self._others.values())[:MACHINES_MAX],
+            lost=self._lost_machines(),
             was_left_behind=status_of(self._store.live.get(STATUS)).writes_without(self._membership.machine),
         )
         return Lineage((*lineage.recoveries, recovery))
@@ -100,6 +100,14 @@ class Survivor:
     def others(self) -> list[LostMachine]:
         """All other machines of the cluster."""
         return list(self._others.values())
+
+    def _lost_machines(self) -> tuple[LostMachine, ...]:
+        replicated = set(self.volumes)
+        lost = []
+        for one in list(self._others.values())[:MACHINES_MAX]:
+            local = [volume for volume, _ in self._scan(key_of(VOLUMES, one.id, "")) if volume not in replicated]
+            lost.append(LostMachine(one.id, one.name, one.address, tuple(local[:VOLUMES_MAX])))
+        return tuple(lost)
 
     @property
     def other_members(self) -> list[Member]:

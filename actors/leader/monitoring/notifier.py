@@ -19,11 +19,11 @@ import msgspec
 from brain import commands
 from brain.commands import Operation
 from brain.store import Item, Store
-from fleet.notify import delivery, messages
+from fleet.notify import delivery
 from fleet.notify.damping import Damper, Departures
 from fleet.notify.gauge import ProblemGauge
 from fleet.notify.patience import Patience
-from fleet.notify.port import SEND_S, Message, Outcome, Sender
+from fleet.notify.port import SEND_S, Sender
 from fleet.notify.records import (
     NOTICES,
     NOTICES_MAX,
@@ -39,16 +39,14 @@ from fleet.notify.records import (
     Waiting,
     notice_key,
 )
-from fleet.notify.services import stored_service
 from fleet.records import DONE, MACHINES, UNITS, JobEnd, MachineRecord, UnitRecord, key_of, name_in
 from fleet.troubles.trouble import Kind, Troubles
 from kernel._defects import report_if_defect
 from kernel.actor import handles
-from kernel.errors import Missing
 from metrics.sample import Sample
 
 from ...backups.errors import with_restic_errors
-from ...notify_urls import read_url
+from ...notify_urls import send_to
 from ...operator.verbs import trouble as trouble_verbs
 from ...ports import Ports
 from ...replica.messages import Query
@@ -278,30 +276,16 @@ class Notifier(LeaderActor):
         return Result.load(item.value) if item is not None else None
 
     async def _attempt(self, name: str, target: Target, revision: int, notices: list[Notice]) -> None:
-        target, dropped = delivery.begun(target), notices[0].number - target.sent - 1
-        service = stored_service(target.service, target.chars_max)
-        message, number = messages.compose(notices, service, self._cluster, dropped, target.may_repeat)
+        target = delivery.begun(target)
+        message, number = delivery.next_message(target, notices, self._cluster)
         try:
             if revision := await self._store(name, target, revision, self.term):
-                outcome = await self._send(name, message)
-                if outcome.error and (target.last is None or target.last.error != outcome.error):
-                    logger.warning("notifications do not reach the target %s: %s", name, outcome.error)
+                outcome = await send_to(self, self._sender, name, target, message)
                 await self._finish(name, delivery.finished(target, number, outcome, self._ports.clock.wall()), revision)
         except Exception as error:  # this host has ceased to lead
             report_if_defect(error)
             logger.info("the attempt to notify %s was not begun: %s", name, error)
         self._sending.discard(name)
-
-    async def _send(self, name: str, message: Message) -> Outcome:
-        try:
-            url = await read_url(self, name)
-        except Missing as error:
-            return Outcome(str(error))
-        except Exception as error:
-            report_if_defect(error)
-            return Outcome(f"its URL could not be read from the store: {error}")
-        outcome: Outcome = await self.outcome(partial(self._sender.send, url, message))
-        return outcome
 
     async def _finish(self, name: str, target: Target, revision: int) -> None:
         """Store the result in any term: a message must not be repeated only because another host leads now."""
