@@ -70,6 +70,7 @@ from .replica.state import PeerSettings
 from .secret_keys import SecretKeys
 from .standby.copy_keeper import CopyKeeper
 from .standby.messages import COPY_KEEPER
+from .standby.takeovers import Takeovers
 from .storage.keeper import StorageKeeper
 from .storage.lender import LENDER, SnapshotLender
 from .storage.messages import MOUNTER
@@ -149,6 +150,7 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     actors.rollouts = system.spawn(Rollouts, identity.id, ports, raft, router, name="rollouts", limit=LIMIT)
     system.spawn(Releases, identity.id, ports, raft, router, name="releases", limit=LIMIT)
     system.spawn(OldContainers, identity.id, ports, raft, router, name="old-containers", limit=LIMIT)
+    system.spawn(Takeovers, identity.id, ports, raft, router, name="takeovers", limit=LIMIT)
     system.spawn(Clones, ports, raft, name="clones", limit=LIMIT)
     system.spawn(VolumeOperations, identity.id, ports, raft, router, name="volume-operations", limit=LIMIT)
     if ports.proxy is not None:

@@ -31,6 +31,7 @@ class Kind(StrEnum):
     BACKUP_CLONE = "clone of a backup"
     BACKUP = "backup"
     RESTORE = "application restore"
+    TAKEOVER = "takeover"
     START = "start"
     STOP = "stop"
     RESTART = "rolling restart"
@@ -193,7 +194,7 @@ TABLE: dict[Kind, Row] = {
         {**_DURING_RELEASE, **_refuse(_ONE_RELEASE, Kind.DEPLOYMENT, Kind.DATA_ROLLBACK), **_ENDED_BY_REMOVAL},
     ),
     Kind.PARTIAL_ROLLBACK: Row(
-        "a data rollback or a restore that has failed after replacing some of the volumes",
+        "a data rollback, a restore or a takeover that has failed after replacing some of the volumes",
         "Another data rollback or an application restore repairs it.",
         _refuse(
             "The volumes do not fit each other.", Kind.DEPLOYMENT, Kind.REHEARSAL, Kind.CLONE, Kind.BACKUP, Kind.START
@@ -254,6 +255,23 @@ TABLE: dict[Kind, Row] = {
                 Kind.STOP,
             ),
             **_refuse("Some volumes may be restored already, and others not.", Kind.REHEARSAL, Kind.CLONE, Kind.BACKUP),
+        },
+    ),
+    Kind.TAKEOVER: Row(
+        "`cluster takeover`, while it restores and starts an application",
+        "A scheduled backup waits for it. Once it has given an application up, any command may repair that.",
+        {
+            **_refuse(
+                "The takeover decides which data the application has, and which services run.",
+                Kind.DEPLOYMENT,
+                Kind.DATA_ROLLBACK,
+                Kind.RESTORE,
+                Kind.REMOVAL,
+                Kind.START,
+                Kind.STOP,
+                Kind.RESTART,
+            ),
+            **_refuse("The data is not complete yet.", Kind.CLONE, Kind.BACKUP, *_REQUESTED_RUNS, *_SCHEDULED),
         },
     ),
     Kind.START: Row("`app start`, `app scale` or `app run`", _IS_BRIEF),

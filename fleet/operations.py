@@ -19,11 +19,13 @@ from .operation_row import Operation
 from .records import Orders, RebalancePlan, Record, RolloutPhase, RolloutRecord, UpdateStatus, VolumeOperation
 from .records.updates import State
 from .retirement import records as retirement
+from .standby.takeover import TAKEOVER, Stage, Takeover
 from .steering.records import TOUR, Tour
 from .storage import cluster as storage
 from .storage.membership import CREATE_S
 from .updates import rounds
 from .volumes import operations as volumes
+from .wording import first_of
 
 
 def of_release(app: str, record: AppRecord) -> Operation | None:
@@ -213,6 +215,21 @@ def of_tour(_: str, tour: Tour) -> Operation:
     return Operation("ingress-test", "cluster", "testing" if tour.machine else "returning")
 
 
+def of_takeover(_: str, takeover: Takeover) -> Operation:
+    """Describe a standby's takeover."""
+    stages = [group.stage for group in takeover.groups]
+    phase = next((stage for stage in (Stage.RESTORING, Stage.STARTING, Stage.FAILED) if stage in stages), Stage.DONE)
+    left = [group.name for group in takeover.groups if group.stage in (Stage.FAILED, Stage.STOPPED)]
+    return Operation(
+        kind="takeover",
+        subject=takeover.first,
+        phase=phase.value,
+        reason=f"not running: {first_of(left, 5)}" if left else "",
+        progress=f"{stages.count(Stage.DONE)} of {len(stages)} done",
+        is_over=phase.is_over,
+    )
+
+
 #: Describes a stored value, given the name in its key; None if it stands for no operation.
 Source = Callable[[str, bytes], Operation | None]
 
@@ -223,6 +240,7 @@ def _source[R: Record](record: type[R], describe: Callable[[str, R], Operation |
 
 #: By the prefix of the records, in the order of listings.
 SOURCES: dict[bytes, Source] = {
+    TAKEOVER: _source(Takeover, of_takeover),
     APPS: _source(AppRecord, of_release),
     REHEARSALS: _source(Rehearsals, of_rehearsal),
     CLONES: _source(CloneRecord, of_clone),

@@ -36,6 +36,7 @@ from .commands.backup import (
     rebuilds,
     release_backups,
     repository_listings,
+    takeovers,
     volume_backups,
 )
 from .commands.clones import _preview_settings, _previews
@@ -161,6 +162,7 @@ from .verbs import notify as notify_verbs
 from .verbs import rebuild as rebuild_verbs
 from .verbs import retirement as retirement_verbs
 from .verbs import settings as settings_verbs
+from .verbs import standby as standby_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
 from .verbs import trouble as trouble_verbs
@@ -345,6 +347,9 @@ _ROWS = (
     _define(machine.SELF_TEST_HERE, ADMINISTER, probes.probe_here, is_logged=False),
     _define(EXPOSURE, ADMINISTER, _exposure.show, is_logged=False),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
+    _define(standby_verbs.TAKEOVER_PLAN, ADMINISTER, takeovers.show_plan, is_logged=False),
+    _define(standby_verbs.TAKEOVER_STATUS, ADMINISTER, takeovers.show, is_logged=False),
+    _define(standby_verbs.TAKEOVER_RETRY, ADMINISTER, takeovers.retry),
     _define(retirement_verbs.PLAN, ADMINISTER, retirement_planning.plan, is_logged=False),
     _define(retirement_verbs.RETIRE, ADMINISTER, retirement.retire),
     _define(retirement_verbs.SHOW, LOOK, retirement.show),

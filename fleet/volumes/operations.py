@@ -183,6 +183,11 @@ def copies_path(operation: VolumeOperation) -> bool:
     return host_paths.is_copy_of_path(operation.volume, operation.copy_of)
 
 
+def adopts_copy(operation: VolumeOperation) -> bool:
+    """Return whether an operation is a restore that takes a standby's warm copy as it is."""
+    return operation.kind == "restore" and not (operation.repository or operation.stored or operation.returns)
+
+
 def is_waiting(operation: VolumeOperation) -> bool:
     """Return whether a held operation has staged or read its data, and waits for the rest of its application."""
     return operation.is_staged and operation.phase in (CHECKING, COPYING)

@@ -19,6 +19,7 @@ from fleet.records import ROLLOUTS, UNITS, VOLUME_OPERATIONS, RolloutRecord, key
 
 from ...leader.scheduling import inventory
 from .._state.app_records import find_app, rehearsals_of, unchanged
+from .._state.takeovers import takeover_of
 from .._state.task_states import task_of
 from .._state.volumes import refuse_emptied
 from ..call import Call
@@ -101,6 +102,12 @@ def _cancel_run(call: Call, request: Request, name: str, admission: Admission) -
 # -- readers: each returns the running operations of some kinds, and adds the guards for what it has read ----------
 
 
+def _takeovers(fleet: FleetMirror, request: Request, guards: list[Compare]) -> list[Claim]:
+    """A takeover begins with a new store, and a retry yields to what a person has done, so nothing is guarded."""
+    groups = (takeover_of(fleet, name) for name in request.applications)
+    return [claim for group in groups if group is not None and (claim := claims.of_takeover(group))]
+
+
 def _restores(fleet: FleetMirror, request: Request, guards: list[Compare]) -> list[Claim]:
     found = []
     for name in request.applications:
@@ -166,6 +173,7 @@ def _volume_operations(fleet: FleetMirror, request: Request, guards: list[Compar
 _Reader = Callable[[FleetMirror, Request, list[Compare]], list[Claim]]
 #: Each reader with the kinds that it finds.  If several operations refuse a request, the first one is named.
 _READERS: tuple[tuple[set[Kind], _Reader], ...] = (
+    ({Kind.TAKEOVER, Kind.PARTIAL_ROLLBACK}, _takeovers),
     ({Kind.RESTORE}, _restores),
     (
         {

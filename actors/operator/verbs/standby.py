@@ -29,9 +29,9 @@ class Lookup(Struct):
 
 
 #: Only the standby of an only voter answers these two, and needs no quorum for it.
-TAKEOVER_PLAN = Verb("cluster.plan-takeover", ChoiceArguments).answering(Plan)
-TAKEOVER = Verb("cluster.takeover", OrderArguments)
+TAKEOVER_PLAN = Verb("standby.plan-takeover", ChoiceArguments).answering(Plan)
+TAKEOVER = Verb("standby.takeover", OrderArguments)
 #: It reads the host's own store, so a standby still shows the previous takeover. Compare ``ordered_at``.
-TAKEOVER_STATUS = Verb("cluster.takeover-status", Arguments).answering(Lookup)
+TAKEOVER_STATUS = Verb("standby.takeover-status", Arguments).answering(Lookup)
 #: Tries the failed applications again. It changes nothing if there are none.
-TAKEOVER_RETRY = Verb("cluster.retry-takeover", ChoiceArguments).answering(Progress)
+TAKEOVER_RETRY = Verb("standby.retry-takeover", ChoiceArguments).answering(Progress)

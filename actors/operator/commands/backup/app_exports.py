@@ -44,6 +44,7 @@ from ..._state.app_services import specs_of, stored_specs
 from ..._state.host_paths import SEARCH_S
 from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.shipped_files import require_stored
+from ..._state.takeovers import is_being_taken_over
 from ..._state.volumes import all_copies, known_volumes, refuse_emptied
 from ...access import Forbidden
 from ...call import Call
@@ -56,14 +57,14 @@ from . import app_settings, app_tasks, app_trust
 
 
 async def show_inventory(call: Call, args: InventoryArguments) -> Inventory | None:
-    """Return what a backup must hold, or None during a deployment, when the data may fit neither release.
+    """Return what a backup must hold, or None during a deployment or a takeover, when the data may fit no release.
 
     The backup before a release gets its answer only while that release waits for it.
     """
     await catch_up(call, args.name)
     record = find_app(call.fleet, args.name)
     is_due = release_backups.is_awaited(record, args.before_release) if args.before_release else not record.deployment
-    if not is_due:
+    if not is_due or is_being_taken_over(call.fleet, args.name):
         return None
     saved = await live_inventory(call, args.name)
     settings = app_settings.settings_of(call.fleet, args.name, saved.sync)
