@@ -68,7 +68,10 @@ from .rehearsals.rehearser import Rehearser
 from .replica.membership import DEPARTURE
 from .replica.state import PeerSettings
 from .secret_keys import SecretKeys
+from .standby.alarm import StandbyAlarm
 from .standby.copy_keeper import CopyKeeper
+from .standby.late_backups import LateBackups
+from .standby.late_writes import LATE_BACKUPS
 from .standby.messages import COPY_KEEPER
 from .standby.takeovers import Takeovers
 from .storage.keeper import StorageKeeper
@@ -168,6 +171,11 @@ def boot(environment: Environment, identity: Identity, settings: PeerSettings | 
     if ports.sender is not None:
         system.spawn(Notifier, environment.cluster, ports.sender, ports, raft, name="notifier", limit=LIMIT)
         system.spawn(HeartbeatCaller, environment.cluster, ports.sender, ports, raft, name="heartbeat", limit=LIMIT)
+    if ports.sender is not None and ports.alarm is not None:
+        alarm = identity.id, environment.cluster, ports.sender, ports.alarm, ports.clock, raft, router
+        system.spawn(StandbyAlarm, *alarm, name="standby-alarm", limit=LIMIT)
+    if ports.volumes is not None:
+        system.spawn(LateBackups, environment.cluster, ports.volumes, ports, raft, name=LATE_BACKUPS, limit=LIMIT)
     if (servers := ports.storage_servers) is not None:
         system.spawn(StorageKeeper, identity.id, servers, ports, raft, router, name="storage-keeper", limit=LIMIT)
     system.spawn(VolumeUpkeep, identity.id, ports, raft, router, name="volume-upkeep", limit=LIMIT)
