@@ -123,7 +123,9 @@ def execute(volumes: Volumes, step: Step) -> Progress:
                 size=volumes.snapshot_size(step.repository, found.id), snapshot=found.id, warning=backups.warning(found)
             )
         case "prepare":
-            return Progress(is_shared=not volumes.prepare(volume, operation, step.room), path=volumes.path(volume))
+            is_shared = not volumes.prepare(volume, operation, step.room)
+            warm_bytes = 0 if step.room.source else volumes.warm_bytes(volume)
+            return Progress(size=warm_bytes, is_shared=is_shared, path=volumes.path(volume))
         case "send":
             volumes.send(volume, step.ticket)
         case "stage":

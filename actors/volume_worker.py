@@ -132,7 +132,7 @@ class Inspection(Struct, frozen=True):
 
 
 class MakeRoom(Struct, frozen=True, tag=True):
-    """Remove old images until ``size`` bytes fit, or else a backup's copy of the volume.  Answer: whether any went."""
+    """Remove warm copies and old images until ``size`` bytes fit, or a backup's copy.  Answer: whether any went."""
 
     volume: str
     size: int = 0
@@ -327,12 +327,12 @@ class VolumeWorker(Actor):
         return await self._list(request)
 
     async def _make_room(self, request: MakeRoom) -> bool:
-        cleaner = self.system.find(CLEANER)
-        if cleaner is None:
-            return False
         needed = request.size or await self._call(lambda: _room_for_backup(self._volumes, request.volume))
+        has_removed = await self._call(lambda: self._volumes.make_room(request.volume, needed))
+        if (cleaner := self.system.find(CLEANER)) is None:
+            return has_removed
         cleaned: Cleaned = await self.ask(cleaner, Clean(needed=needed, only_superseded=True), ROOM_S)
-        return bool(cleaned.images)
+        return has_removed or bool(cleaned.images)
 
     async def _list(self, request: ListBackups) -> list[Snapshot]:
         if request.machine:

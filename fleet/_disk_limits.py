@@ -1,7 +1,7 @@
 """The limits of free space on a machine's disk, which must fit each other.  Pure.
 
-As a disk fills up, Argosy first removes the images of older releases. Only if that does not help is a person notified,
-and only after that does a backup lack room for its copy. Pushed and spare images are removed last.
+As a disk fills up, Argosy first removes a standby's warm copies and the images of older releases. Only if that does not
+help is a person notified, and only after that does a backup lack room for its copy. Pushed and spare images go last.
 """
 
 from __future__ import annotations
@@ -31,3 +31,8 @@ def backup_reserve(size: int) -> int:
 def image_reserve(size: int) -> int:
     """Return the bytes that new images leave free."""
     return min(max(backup_reserve(size), IMAGE_RESERVE_BYTES_MIN), IMAGE_RESERVE_BYTES_MAX)
+
+
+def warm_copy_reserve(size: int) -> int:
+    """Return the bytes that a standby's copies leave free, so that no image is removed because of them."""
+    return max(comfortable_bytes(size), 2 * image_reserve(size))

@@ -233,6 +233,14 @@ class Volumes(Protocol):
         """Stage the volume's warm copy as it is, without the repository.  It must be a finished one of ``snapshot``."""
         raise VolumeError("this host keeps no copies of volumes")
 
+    def warm_bytes(self, volume: str) -> int:
+        """Return the bytes that :meth:`fetch` needs no room for, because the volume's warm copy has them."""
+        return 0
+
+    def make_room(self, volume: str, size: int) -> bool:
+        """Delete other volumes' warm copies until a restore of ``size`` bytes fits.  Return whether any went."""
+        return False
+
     def hold(self, repository: Repository, snapshot: str) -> None:
         """Keep retention from deleting a backup for some days. Raise an error if it is gone, or may go."""
         raise VolumeError("this host cannot restore in place")

@@ -17,6 +17,7 @@ from fleet.backups.jobs import NotCaptured, Unsafe
 from fleet.backups.volume_backups import STAGING_PREFIX
 from fleet.sizes import format_size
 
+from ..volumes.copy_shelf import Shelf
 from ..volumes.paths import VolumeDirectory, open_folder, path_of, remove_entry
 
 #: The share of a disk's bytes and inodes that stays free, and the most bytes that this means.
@@ -31,6 +32,7 @@ class Scratch:
     def __init__(self, base: Path, volume: VolumeDirectory) -> None:
         #: when the volume was in the state of the finished copy
         self.instant = 0.0
+        self._base = base
         name = f"{STAGING_PREFIX}backup-{uuid4().hex}"
         (base / _NOTES).mkdir(0o700, exist_ok=True)
         with ExitStack() as undo:
@@ -51,8 +53,16 @@ class Scratch:
             self._undo = undo.pop_all()
 
     def check_room(self, size: int = 0) -> None:
-        """Raise :class:`NotCaptured` unless the disk has its reserve, and ``size`` bytes more."""
-        check_room(self.folder, size)
+        """Raise :class:`NotCaptured` unless the disk has its reserve, and ``size`` bytes more; warm copies give way."""
+        try:
+            check_room(self.folder, size)
+        except NotCaptured:
+            disk = os.fstatvfs(self.folder)
+            with suppress(OSError):
+                Shelf(self._base).make_room(
+                    self.folder, size + _disk_limits.backup_reserve(disk.f_blocks * disk.f_frsize)
+                )
+            check_room(self.folder, size)
 
     def close(self) -> None:
         """Delete the directory; can be repeated."""

@@ -154,7 +154,7 @@ def write_sparse(folder: int, file: SparseFile, read: Callable[[int], bytes]) ->
     """Create a file and its parents from a stream, with a hole for each block of zeros.  A failure leaves no file."""
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
     with (
-        _parent(folder, file.path, create=True) as (parent, name),
+        parent_of(folder, file.path, create=True) as (parent, name),
         _closing(os.open(name, flags, 0o600, dir_fd=parent)) as target,
     ):
         try:
@@ -213,7 +213,7 @@ def _runs(piece: bytes, are_zeros: bool) -> Iterator[tuple[int, int]]:
 def correct_links(folder: int, links: dict[bytes, bytes]) -> None:
     """Give restored links their exact targets; restic before 0.17 replaces the bytes that are not UTF-8."""
     for path, target in links.items():
-        with suppress(FileNotFoundError), _parent(folder, os.fsdecode(path), create=False) as (parent, name):
+        with suppress(FileNotFoundError), parent_of(folder, os.fsdecode(path), create=False) as (parent, name):
             link = os.lstat(name, dir_fd=parent)
             around = os.fstat(parent)
             if stat.S_ISLNK(link.st_mode):
@@ -225,7 +225,7 @@ def correct_links(folder: int, links: dict[bytes, bytes]) -> None:
 
 
 @contextmanager
-def _parent(folder: int, path: str, create: bool) -> Iterator[tuple[int, str]]:
+def parent_of(folder: int, path: str, create: bool) -> Iterator[tuple[int, str]]:
     """The directory and the name of a path inside a folder; no link is followed."""
     *parents, name = parts = path.removeprefix("/").split("/")
     if not {"", ".", ".."}.isdisjoint(parts):

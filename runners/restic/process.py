@@ -49,6 +49,7 @@ PARTIAL = 3
 #: The status of a command that was not waited for.
 TIMED_OUT = 124
 _LOCKED = "already locked"
+_NICE = ("nice", "-n", "10", "ionice", "--ignore", "--class=best-effort", "--classdata=7")
 #: restic repeats a refused write for up to 15 minutes.
 _CANNOT_LOCK = re.compile(r"(Save\(<lock/\w+>|List\(lock)\) (returned error|failed)|unable to create lock")
 #: What restic says about data that is wrong, and about data that is wrong or not in the index.
@@ -171,6 +172,8 @@ class Restic:
         self.reader_wait_s = READER_WAIT_S
         #: whether it has read without one while another process had the repository to itself
         self.has_passed_lock = False
+        #: whether its commands leave the CPU and the disk to others
+        self.is_nice = False
         self._holders = base / locks.FOLDER if base is not None else None
         self._options = options
         if cache.is_short(environment):
@@ -288,7 +291,8 @@ class Restic:
 
     @contextmanager
     def _reading(self, arguments: Sequence[str], check: Check) -> Iterator[Call]:
-        arguments = [*arguments, "--quiet"]  # Or restic 0.16 and later announce a lock on standard output.
+        if "--verbose=2" not in arguments:
+            arguments = [*arguments, "--quiet"]  # Or restic 0.16 and later announce a lock on standard output.
         deadline = time.monotonic() + self.reader_wait_s
         attempts = 0
         refusal = ""
@@ -374,7 +378,7 @@ class Restic:
         is_locking = "--no-lock" not in arguments and arguments[0] != "init"
         holder = locks.Holder(self._holders if is_locking else None, self.address)
         # it must not outlive this process: it would save a copy that is being deleted
-        command = ["setpriv", "--pdeathsig", "KILL"]
+        command = ["setpriv", "--pdeathsig", "KILL", *(_NICE if self.is_nice else ())]
         if is_locking and locks.can_name():
             command += locks.named(holder.name)
         may_have_lock = False
@@ -402,6 +406,20 @@ class Restic:
                     may_have_lock = is_locking and has_failed and _LOCKED not in call.errors()
         finally:
             holder.close(has_unlocked=not may_have_lock or self._unlock(holder.name))
+
+
+def throttled(*checks: Check) -> Check:
+    """Return a check that is cheap enough to be called for each file."""
+    due = 0.0
+
+    def check() -> None:
+        nonlocal due
+        if time.monotonic() >= due:
+            for one in checks:
+                one()
+            due = time.monotonic() + _CHECK_S
+
+    return check
 
 
 def require_restic() -> str:

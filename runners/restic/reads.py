@@ -161,8 +161,13 @@ class Reader:
 
 
 def listed_path(member: tarfile.TarInfo) -> str:
-    """Return the path of an archive's entry as ``restic ls`` shows it, with a mark for each byte that is not UTF-8."""
-    return "/" + re.sub("[\udc80-\udcff]", "\ufffd", member.name.removeprefix("./").strip("/"))
+    """Return the path of an archive's entry as ``restic ls`` shows it."""
+    return "/" + as_listed(member.name.removeprefix("./").strip("/"))
+
+
+def as_listed(path: str) -> str:
+    """Return a path as restic prints it in JSON, with a mark for each byte that is not UTF-8."""
+    return re.sub("[\udc80-\udcff]", "\ufffd", path)
 
 
 def _is_inside(path: str, folder: str) -> bool:

@@ -15,9 +15,12 @@ from .paths import path_of
 _CHECK_S = 0.2
 
 
-def copy_folder(source: int, target: int, keep_going: Callable[[], bool]) -> None:
-    """Give an empty folder the entries and the attributes of another; no link is followed."""
-    command = ["cp", "--archive", "--reflink=auto", ".", f"{path_of(target)}/."]
+def copy_folder(source: int, target: int, keep_going: Callable[[], bool], as_links: bool = False) -> None:
+    """Give an empty folder the entries and the attributes of another; no link is followed.
+
+    ``as_links``: its files become hard links.
+    """
+    command = ["cp", "--archive", "--link" if as_links else "--reflink=auto", ".", f"{path_of(target)}/."]
     with tempfile.TemporaryFile() as errors, subprocess.Popen(command, cwd=path_of(source), stderr=errors) as process:
         try:
             while process.poll() is None and keep_going():

@@ -10,7 +10,7 @@ import os
 import re
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -93,6 +93,13 @@ class VolumeLocator:
             if public.is_symlink():  # systemd's: no other would have been opened
                 public.unlink()
             os.rmdir(directory.name, dir_fd=directory.parent)
+
+    def surroundings(self, volume: str) -> Path:
+        """Return a trusted directory on the file system where a new volume of this name would be."""
+        check_name(volume)
+        if volume.startswith("/"):
+            return self._state_root.resolve()
+        return Path(self._query(lambda client: client.info())["DockerRootDir"]).resolve()
 
     def check_unused(self, volume: str) -> None:
         """Raises :class:`VolumeError` if a container has the volume mounted, even one that is not a unit."""
@@ -191,6 +198,16 @@ def _open_both(root: Path, parts: tuple[str, ...], create: bool) -> tuple[int, i
         if number < len(parts):
             os.close(parent)
     return parent, folder
+
+
+def is_on_same_mount(one: Path, other: Path) -> bool:
+    """Return whether hard links can be made from one directory to another."""
+    with ExitStack() as stack:
+        mounts = []
+        for path in (one, other):
+            stack.callback(os.close, folder := os.open(path, os.O_PATH))
+            mounts.append(_mount(folder))
+    return mounts[0] == mounts[1]
 
 
 def _mount(folder: int) -> tuple[int, list[str]]:

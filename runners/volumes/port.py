@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import IO
 from uuid import uuid4
@@ -50,6 +51,7 @@ from .restart_policies import RestartPolicies
 from .search import search
 from .staging import NotStaged, Staging, check_empty, copy_attributes, entries, remove_all
 from .stamps import stamp_of
+from .warm_copies import MachineWarmCopies
 
 #: Bytes of one piece of a stream.
 PIECE_BYTES = 4 * 1024 * 1024
@@ -161,6 +163,7 @@ class MachineVolumes:
         self._policies = RestartPolicies(engine)
         self._locator = VolumeLocator(engine, state_root)
         self._contents = VolumeContents(engine, self._locator)
+        self.warm_copies = MachineWarmCopies(base, self._locator) if base is not None else None
         self._loop = loop
         self._streams: dict[str, _Stream] = {}
         self._fetches: dict[str, _Fetch] = {}  # by volume
@@ -182,6 +185,8 @@ class MachineVolumes:
         """Cancel copies in progress."""
         self._threads.shutdown(wait=False, cancel_futures=True)
         self._repositories.close()
+        if self.warm_copies is not None:
+            self.warm_copies.close()
         for volume in list(self._fetches):
             self.interrupt(volume)
         for session in list(self._streams):
@@ -318,12 +323,41 @@ class MachineVolumes:
             with staging.entry(part) as folder:
                 target = f"{path_of(staging.folder)}/{part}"
                 saved = layout.of_snapshot(backup)
-                restic.restore(repository, backup.id, target, lambda: fetch.keep_going(folder), saved, self._base)
+                cache = self.warm_copies and self.warm_copies.lend(volume, staging, folder, repository, fetch.check)
+                keep_going = partial(fetch.keep_going, folder)
+                restic.restore(repository, backup.id, target, keep_going, saved, self._base, cache)
                 _set_root(folder, backup.root, staging)
                 if saved is not None:
                     set_attributes(folder, saved.attributes)
             fetch.is_sealing = True
             staging.seal(part)
+
+    def adopt(self, volume: str, operation: str, snapshot: str) -> None:
+        if self.warm_copies is None:
+            raise VolumeError("this host keeps no copies of volumes")
+        with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
+            if staging.is_complete:
+                return
+            fetch.is_sealing = True
+            part = staging.begin(uuid4().hex)
+            with staging.entry(part) as folder:
+                copy = self.warm_copies.adopt(volume, snapshot, staging, folder, fetch.check)
+                _set_root(folder, copy.root, staging)
+                if copy.attributes is not None:
+                    set_attributes(folder, copy.attributes)
+            staging.seal(part)
+
+    def make_room(self, volume: str, size: int) -> bool:
+        if self.warm_copies is None or not self.warm_copies.begun():
+            return False
+        with suppress(NoVolume), _reported(volume), self._locator.open(volume) as directory:
+            size -= self.warm_copies.bytes_for(volume, directory.folder)
+            return self.warm_copies.shelf.make_room(directory.folder, size, spared=volume)
+        return False
+
+    def warm_bytes(self, volume: str) -> int:
+        with self._open(volume) as directory:
+            return self.warm_copies.bytes_for(volume, directory.folder) if self.warm_copies is not None else 0
 
     def hold(self, repository: Repository, snapshot: str) -> None:
         self._safeguards(repository).hold(snapshot)
@@ -524,19 +558,24 @@ class MachineVolumes:
                 return False
             if not room.replaces:
                 check_empty(directory)
-            free = 0
+            free, needed = 0, room.size
             # A restore in place asks for no room, and can make its staging directory once the volume is empty.
             tolerance = _unless_full() if room.replaces and not room.size else nullcontext()
             with tolerance, Staging.open(directory, operation, create=True) as staging:
+                if self.warm_copies is not None:
+                    needed -= 0 if room.source else self.warm_copies.bytes_for(volume, staging.folder)
+                    self.warm_copies.shelf.make_room(staging.folder, needed, spared="" if room.source else volume)
                 free = shutil.disk_usage(path_of(staging.folder)).free
-            if free < room.size:
-                raise VolumeError(f"volume {volume} needs {format_size(room.size)}, and {format_size(free)} are free")
+            if free < needed:
+                raise VolumeError(f"volume {volume} needs {format_size(needed)}, and {format_size(free)} are free")
         return True
 
     def switch(self, volume: str, operation: str, replaces: bool) -> None:
         with self._staging(volume, operation) as staging:
             self._locator.check_unused(volume)
             staging.switch(replaces)
+            if self.warm_copies is not None:  # It may share its files with the volume now.
+                self.warm_copies.remove(volume)
         if self._seen is not None:
             self._seen.accept(volume)
 

@@ -18,17 +18,17 @@ from fleet.backups import notes as backup_notes
 from fleet.backups.jobs import CLUSTER_TAG, DUMP_TAG, RUN_TAG, SAFE_TAG, UNSAFE_TAG, Unsafe
 from fleet.backups.notes import WHOLE, Fact, Outcome, fact_tags
 from fleet.backups.staging_names import PATTERNS
-from fleet.backups.volume_backups import FIRST_FORMAT, INCOMPLETE_TAG, ROOT_TAG
+from fleet.backups.volume_backups import FIRST_FORMAT, INCOMPLETE_TAG, ROOT_TAG, read_only
 from kernel.backups import UNKNOWN_INSTANT, Repository, Snapshot
 from kernel.ports import VolumeError
 
-from ..restic import cache, listing
+from ..restic import cache, listing, reuse
 from ..restic import layout as layouts
 from ..restic._proxy import routed
 from ..restic.layout import Layout, SparseFile
 from ..restic.process import Check, Damaged, Restic, require_restic
 from ..restic.reads import NotInBackup, Reader
-from .paths import remove_entry
+from .paths import path_of, remove_entry
 
 logger = logging.getLogger("argosy.backup")
 
@@ -148,10 +148,18 @@ def marking_damage(restic: Restic, snapshot: str) -> Iterator[None]:
         raise Damaged(f"backup {snapshot[:8]} is damaged: {error}") from None
 
 
-def _listed(restic: Restic, snapshot: str) -> list[Snapshot]:
+def _listed(restic: Restic, snapshot: str, check: Check = lambda: None) -> list[Snapshot]:
     """The snapshot with this id, unless it is gone."""
-    result = restic.attempt(["snapshots", "--no-lock", "--json", snapshot], deadline=time.monotonic() + SIZE_S)
+    arguments = ["snapshots", "--no-lock", "--json", snapshot]
+    result = restic.attempt(arguments, check=check, deadline=time.monotonic() + SIZE_S)
     return read_listing(listing.output_of(restic, result, SIZE_S))
+
+
+def find(restic: Restic, snapshot: str, check: Check) -> Snapshot:
+    """Return the snapshot with this id, without a listing of the others."""
+    if not (listed := _listed(restic, snapshot, check)):
+        raise VolumeError(f"the repository has no backup {snapshot[:8]}")
+    return listed[0]
 
 
 def layout_of(repository: Repository, snapshot: str) -> Layout | None:
@@ -175,14 +183,18 @@ def restore(
     keep_going: Callable[[], bool],
     layout: Layout | None = None,
     base: Path | None = None,
+    warm_cache: Path | None = None,
 ) -> None:
-    """Write a backup to an empty directory; ``keep_going`` is called often.  ``base``: the host's directory."""
+    """Write a backup to an empty directory; ``keep_going`` is called often.  ``base``: the host's directory.
+
+    ``warm_cache``: the directory has the files of a warm copy, which was made with this cache.
+    """
 
     def check() -> None:
         if not keep_going():
             raise VolumeError("restic was interrupted")
 
-    restic = driver(repository, base)
+    restic = driver(repository, base, warm_cache)
     layout = layout or Layout(0)
     restic.remove_dead_locks()
     with suppress(FileExistsError):
@@ -190,7 +202,8 @@ def restore(
     target = os.open(folder, os.O_DIRECTORY)
     try:
         try:
-            _restore(restic, snapshot, folder, target, layout, check)
+            right = reuse.prepare(restic, snapshot, target, layout, check, lambda _: None) if warm_cache else None
+            _restore(restic, snapshot, folder, target, layout, check, right)
         except VolumeError:
             check()
             if not restic.has_passed_lock:
@@ -203,12 +216,35 @@ def restore(
         os.close(target)
 
 
-def _restore(restic: Restic, snapshot: str, folder: str, target: int, layout: Layout, check: Check) -> None:
-    """The sparse files come first, so that restic sets the attributes of their directories afterwards."""
-    sparse = layout.sparse[: layouts.SPARSE_FILES_MAX]
+def refresh(
+    restic: Restic, snapshot: str, target: int, layout: Layout | None, check: Check, require_room: Callable[[int], None]
+) -> None:
+    """Bring an open directory up to a backup, with a :func:`bystander`.  See :func:`reuse.prepare`."""
+    layout = layout or Layout(0)
+
+    def attempt() -> None:
+        right = reuse.prepare(restic, snapshot, target, layout, check, require_room)
+        _restore(restic, snapshot, os.readlink(path_of(target)), target, layout, check, right)
+
+    try:
+        attempt()
+    except Damaged:  # A deletion may have moved the data meanwhile.
+        attempt()
+
+
+def _restore(
+    restic: Restic, snapshot: str, folder: str, target: int, layout: Layout, check: Check, right: set[str] | None = None
+) -> None:
+    """The sparse files come first, so that restic sets the attributes of their directories afterwards.
+
+    ``right`` is the result of :func:`reuse.prepare`, unless the directory is empty.
+    """
+    sparse = [one for one in layout.sparse[: layouts.SPARSE_FILES_MAX] if one.path not in (right or ())]
     with marking_damage(restic, snapshot):
         reader = Reader(restic, snapshot, lambda: check)
         options = [_excluded(one.path) for one in sparse if _restore_sparse(reader, target, one, check)]
+        if right is not None:
+            options += reuse.OPTIONS
         if _restores_holes(restic, layout):
             options.append("--sparse")
         with restic.reading(["restore", *options, "--target", folder, snapshot], check) as call:
@@ -256,11 +292,20 @@ def forget(repository: Repository, ids: list[str]) -> None:
         driver(repository).run(["forget", "--quiet", "--prune", *ids])
 
 
-def driver(repository: Repository, base: Path | None = None) -> Restic:
-    """restic as the host process runs it: without a cache, and without the host's own variables except its proxy."""
+def driver(repository: Repository, base: Path | None = None, warm_cache: Path | None = None) -> Restic:
+    """restic as the host process runs it: with a cache only for warm copies, and of its variables only the proxy."""
     inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
     environment = routed({**inherited, **repository.variables, "RESTIC_REPOSITORY": repository.address})
-    return Restic(environment, base, ["--no-cache"])
+    if warm_cache is None:
+        return Restic(environment, base, ["--no-cache"])
+    return Restic({**environment, "RESTIC_CACHE_DIR": str(warm_cache)}, base)
+
+
+def bystander(repository: Repository, warm_cache: Path) -> Restic:
+    """Return a restic that is in nobody's way: it has a low priority, takes no lock, and writes no note."""
+    restic = driver(read_only(repository), None, warm_cache)
+    restic.is_nice = restic.has_passed_lock = True
+    return restic
 
 
 def invocation(repository: Repository, arguments: list[str]) -> tuple[list[str], dict[str, str]]:

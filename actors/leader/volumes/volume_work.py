@@ -214,20 +214,24 @@ class VolumeWork:
             if advice and (_emptying.is_about_room(str(error)) or await self._lacks_room(volume, room)):
                 raise VolumeError(f"{error}{advice}") from None
             raise
-        if operation.spares and room.size and not prepared.is_shared:
+        needed = room.size - prepared.size  # A warm copy has the rest.
+        if operation.spares and needed > 0 and not prepared.is_shared:
             space = (await self._workers.inspect(operation.target, volume)).space
             reserve = 2 * kept.low_mark(space.size)
-            if space.free - room.size < reserve:
+            if space.free - needed < reserve:
+                await self._make_room(volume, room.size + reserve)
+                space = (await self._workers.inspect(operation.target, volume)).space
+            if space.free - needed < reserve:
                 alternative = kept.NO_KEEP if operation.keeps else ""
                 raise VolumeError(
-                    f"on {operation.target_name}: {format_size(room.size)} are needed, {format_size(space.free)} are "
+                    f"on {operation.target_name}: {format_size(needed)} are needed, {format_size(space.free)} are "
                     f"free, and {format_size(reserve)} must stay free while the disk keeps data from before a restore; "
                     f"make room, for example with 'argosy volume snapshots VOLUME --delete NAME'{alternative}{advice}"
                 )
         return prepared
 
     async def _make_room(self, volume: str, size: int) -> None:
-        """Have old images give way to a restore. If that fails, the check of the room decides."""
+        """Have warm copies and old images give way to a restore. If that fails, the check of the room decides."""
         if size > 0:
             with suppress(*UNAVAILABLE):
                 await self._workers.ask(self._operation.target, MakeRoom(volume, size), bool, ROOM_S)
