@@ -108,6 +108,7 @@ class HostPorts(StorePorts):
             slots=self._slots,
             keyring=keyring,
             volumes=self._volumes,
+            warm_copies=self._volumes.warm_copies,
             backups=self._backups,
             presence=self._presence,
             paths=self._paths,

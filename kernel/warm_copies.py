@@ -29,6 +29,9 @@ class WarmCopies(Protocol):
     def finished(self) -> list[WarmCopy]:
         """Return the copies that are whole."""
 
+    def begun(self) -> list[str]:
+        """Return the volumes that have a copy, finished or not."""
+
     def update(self, repository: Repository, wanted: Sequence[WarmCopy], keep_going: Callable[[], bool]) -> None:
         """Bring copies up to the parts of one backup.  After any failure, each finished one is as it was.
 

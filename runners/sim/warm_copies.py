@@ -23,6 +23,9 @@ class SimWarmCopies(WarmCopies):
     def finished(self) -> list[WarmCopy]:
         return [copy for _, (copy, _) in sorted(self.copies.items())]
 
+    def begun(self) -> list[str]:
+        return sorted(self.copies)
+
     def update(self, repository: Repository, wanted: Sequence[WarmCopy], keep_going: Callable[[], bool]) -> None:
         saved = {snapshot.id: data for snapshot, data in self.repositories.get(repository.address, [])}
         if missing := [copy.snapshot for copy in wanted if copy.snapshot not in saved]:

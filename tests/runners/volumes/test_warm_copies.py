@@ -22,8 +22,11 @@ from runners.volumes.attributes import attributes_of
 from runners.volumes.paths import VolumeLocator
 from tests.restic import OLDEST, wrapper_folder
 
-from .standby import OPERATION, A, B, Standby, standby  # noqa: F401 - a fixture
+from ..backup.writers import needs_root
+from .standby import OPERATION, A, B, Standby, standby
 
+pytestmark = needs_root
+__all__ = ["standby"]
 MIB = 2**20
 
 
@@ -177,6 +180,7 @@ class Killed(BaseException):
     """Nothing catches it."""
 
 
+@pytest.mark.thorough("four variants of the test of an unreadable backup")
 @pytest.mark.parametrize(
     ("module", "step"), [(reuse, "_detach"), (_file_metadata, "save"), (warm_copies.Shelf, "write"), (None, "tidy")]
 )
