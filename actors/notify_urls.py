@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from functools import partial
 
+from brain.store import Store
 from fleet.cluster.keyring import SecretError
 from fleet.notify.heartbeat import HEARTBEAT_SECRET
 from fleet.notify.port import Message, Outcome, Sender
@@ -24,12 +25,12 @@ SECRET_S = 15.0
 
 
 async def send_to(
-    actor: StoreClient, sender: Sender, name: str, target: Target, message: Message, linearizable: bool = True
+    actor: StoreClient, sender: Sender, name: str, target: Target, message: Message, store: Store | None = None
 ) -> Outcome:
     """Make one attempt to deliver a message, and log an error that differs from the last one."""
     outcome: Outcome
     try:
-        url = await read_url(actor, name, linearizable)
+        url = await read_url(actor, name, store)
     except Missing as error:
         outcome = Outcome(str(error))
     except Exception as error:
@@ -42,9 +43,12 @@ async def send_to(
     return outcome
 
 
-async def read_url(actor: StoreClient, target: str, linearizable: bool = True) -> str:
-    """The URL of a target; raises :class:`Missing` if it is gone, or if its key is."""
-    return await _read(actor, SECRETS_PREFIX + target, f"argosy notify add --name {target}", linearizable)
+async def read_url(actor: StoreClient, target: str, store: Store | None = None) -> str:
+    """The URL of a target; raises :class:`Missing` if it is gone, or if its key is.
+
+    Given this host's own ``store``, it needs no leader.
+    """
+    return await _read(actor, SECRETS_PREFIX + target, f"argosy notify add --name {target}", store)
 
 
 async def read_heartbeat_url(actor: StoreClient) -> str:
@@ -52,8 +56,12 @@ async def read_heartbeat_url(actor: StoreClient) -> str:
     return await _read(actor, HEARTBEAT_SECRET, "argosy notify heartbeat")
 
 
-async def _read(actor: StoreClient, name: str, again: str, linearizable: bool = True) -> str:
-    _, found = await actor.ask(actor.raft_ref, Range(key_of(SECRETS, name), linearizable=linearizable), 6.0)
+async def _read(actor: StoreClient, name: str, again: str, store: Store | None = None) -> str:
+    key = key_of(SECRETS, name)
+    if store is None:
+        _, found = await actor.ask(actor.raft_ref, Range(key, linearizable=True), 6.0)
+    else:
+        found = store.range(key, None)
     if not found:
         raise Missing(f"its URL is not stored; give it again: {again}")
     try:

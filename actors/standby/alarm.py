@@ -6,9 +6,7 @@ It has no quorum then, so it reads the targets, their URLs and the planned work 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 import msgspec
@@ -20,17 +18,17 @@ from fleet.notify import delivery, standby_alarm
 from fleet.notify.port import Sender
 from fleet.notify.records import TARGETS, Target
 from fleet.notify.standby_alarm import PLANNED_S, SILENT_S, Alarm
+from fleet.rebuild.records import REBUILD, is_held
 from fleet.records import LOCKS, MACHINES, ORDERS, MachineRecord, Orders, key_of, name_in
 from fleet.troubles.excuses import SERVICE_S
-from kernel._defects import report_if_defect
 from kernel.actor import handles
 from kernel.ports import Clock, PrivateFile
 from transport.router import Router
 
-from ..backups.repositories import only_reads_backups
 from ..notify_urls import send_to
 from ..replica.membership import Rejected
-from ..replica.messages import HearsLeader, Query, ReplicaStatus, Status
+from ..replica.messages import HearsLeader, ReplicaStatus
+from ..replica.state import Replica
 from ..store_client import StoreClient
 
 logger = logging.getLogger("argosy.notify")
@@ -42,7 +40,6 @@ ANSWER_S = 4.0
 IDLE_S = 10.0
 #: A longer time between two looks means that this host was stalled, and so could not have heard an answer.
 STALLED_S = 20.0
-_READ_S = 5.0
 
 
 def _targets(store: Store) -> dict[str, Target]:
@@ -54,7 +51,7 @@ def _orders(store: Store, machine: str) -> Orders:
     return Orders.load(item.value) if item is not None else Orders()
 
 
-def _is_planned(machine: str, lost_at: float, store: Store) -> bool:
+def _is_planned(store: Store, machine: str, lost_at: float) -> bool:
     """Return whether a machine was being updated, drained, or holding the reboot lock when it fell silent."""
     orders = _orders(store, machine)
     turn, drain = orders.turn, orders.drain
@@ -107,67 +104,69 @@ class StandbyAlarm(StoreClient):
         self._is_removed = True
 
     async def _watch(self) -> None:
-        pause_s = ASK_S
-        while True:
-            await self.sleep(pause_s)
-            if self._is_removed:
-                return
-            try:
-                status: ReplicaStatus = await self.ask(self.raft_ref, Status(), _READ_S)
-                is_standby = status.id in heirs(status.voters, status.learners) and not status.external
-                await self._look(status, status.voters[0] if is_standby else "")
-                await self._deliver(status.name_of(status.id))
-                pause_s = ASK_S if is_standby or self._alarm.targets else IDLE_S
-            except Exception as error:  # The replica is starting or busy.
-                report_if_defect(error)
-                logger.debug("the standby's alarm has to wait: %s", error)
+        await self.sleep(ASK_S)
+        while not self._is_removed:
+            first = ""
+            if (replica := self._replica) is not None:
+                status = replica.status()
+                if status.id in heirs(status.voters, status.learners) and not status.external:
+                    (first,) = status.voters
+                await self._look(status, first)
+            await self.sleep(ASK_S if first or self._alarm.first or self._alarm.targets else IDLE_S)
+
+    @property
+    def _replica(self) -> Replica | None:
+        """None while it is loading.  Queries would not do: after a start, they wait for a leader."""
+        replica: Replica | None = self.raft_ref.view
+        if replica is None or (not replica.is_current and replica.raft.log.applied < replica.raft.log.commit):
+            return None
+        return replica
 
     async def _look(self, status: ReplicaStatus, first: str) -> None:
-        """Raise or end the alarm.  ``first`` is the only voter, if this host is its standby."""
+        """Raise or end the alarm, and deliver it.  ``first`` is the only voter, if this host is its standby."""
         is_silent = bool(first) and not await self._answers(first)
         now = self.now()
         if not is_silent or now > self._looked_at + STALLED_S:
             self._silent_since = now
         self._looked_at = now
+        if (replica := self._replica) is None or self._is_removed:
+            return
         if self._alarm.first and not (is_silent and first == self._alarm.first):
-            await self._end(status)
+            self._end(status, replica.store)
         elif not self._alarm.first and now >= self._silent_since + SILENT_S:
-            await self._raise(status, first, now - self._silent_since)
+            self._raise(status, replica.store, first, now - self._silent_since)
+        self._deliver(status.name_of(status.id), replica.store)
 
     async def _answers(self, voter: str) -> bool:
         """Ask the voter itself: a standby whose disk is full or slow may know no leader, although there is one."""
         (answer,) = await self.ask_all([(self._router.ref(voter, "raft"), HearsLeader())], ANSWER_S)
         return isinstance(answer, bool)
 
-    async def _raise(self, status: ReplicaStatus, first: str, silent_s: float) -> None:
+    def _raise(self, status: ReplicaStatus, store: Store, first: str, silent_s: float) -> None:
         since = self._clock.wall() - silent_s
-        is_planned = await self._read(partial(_is_planned, first, since))
+        is_planned = _is_planned(store, first, since)
         if is_planned and silent_s < PLANNED_S:
             return
         # A member never gets the entry that removes it, so its retirement is the last that it knows.
-        if await self._read(lambda store: _orders(store, status.id).is_retiring) or await only_reads_backups(self):
+        if _orders(store, status.id).is_retiring or (REBUILD in store.live and is_held(store.live[REBUILD].value)):
             return
         entry = standby_alarm.unreachable(status.name_of(status.id), status.name_of(first), since, is_planned)
-        targets = await self._read(_targets)
         logger.warning("%s: %s", entry.summary, entry.reason)
-        self._keep(standby_alarm.raised(self._alarm, first, entry, targets, self._clock.wall()))
+        self._keep(standby_alarm.raised(self._alarm, first, entry, _targets(store), self._clock.wall()))
 
-    async def _end(self, status: ReplicaStatus) -> None:
+    def _end(self, status: ReplicaStatus, store: Store) -> None:
         first = self._alarm.first
         if first in (*status.voters, *status.learners):
             reason = f"{status.name_of(first)} answers again"
         elif status.voters == [status.id]:
             reason = f"{status.name_of(status.id)} has taken over; 'argosy doctor' shows what is left to do"
-        elif status.leader:
+        else:
             reason = "the cluster has other voters now"
-        else:  # The replica has not read its members yet.
-            return
-        targets = await self._read(_targets)
-        self._keep(standby_alarm.ended(self._alarm, reason, targets, self._clock.wall()))
+        self._keep(standby_alarm.ended(self._alarm, reason, _targets(store), self._clock.wall()))
 
-    async def _deliver(self, standby: str) -> None:
+    def _deliver(self, standby: str, store: Store) -> None:
         """Each target has a task of its own, so that none waits for another."""
-        stored = await self._read(_targets) if self._alarm.targets else {}
+        stored = _targets(store)
         now = self._clock.wall()
         for name, target in self._alarm.targets.items():
             if name in self._sending:
@@ -176,12 +175,12 @@ class StandbyAlarm(StoreClient):
                 self._keep(self._alarm.with_progress(name, None))
             elif delivery.next_attempt_at(target, None, now) <= now:
                 self._sending.add(name)
-                self.start_task(self._attempt(name, delivery.begun(target), standby))
+                self.start_task(self._attempt(name, delivery.begun(target), standby, store))
 
-    async def _attempt(self, name: str, target: Target, standby: str) -> None:
+    async def _attempt(self, name: str, target: Target, standby: str, store: Store) -> None:
         message, number = delivery.next_message(target, self._alarm.pending(target), self._cluster, standby)
         self._keep(self._alarm.with_progress(name, target))
-        outcome = await send_to(self, self._sender, name, target, message, linearizable=False)
+        outcome = await send_to(self, self._sender, name, target, message, store)
         self._keep(self._alarm.with_progress(name, delivery.finished(target, number, outcome, self._clock.wall())))
         self._sending.discard(name)
 
@@ -189,7 +188,3 @@ class StandbyAlarm(StoreClient):
         self._alarm = alarm
         with suppress(OSError):  # With a full disk, a restart may repeat a message, which is better than none.
             self._file.write(alarm.dump())
-
-    async def _read[T](self, function: Callable[[Store], T]) -> T:
-        found: T = await self.ask(self.raft_ref, Query(function, linearizable=False), _READ_S)
-        return found

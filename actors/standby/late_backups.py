@@ -8,17 +8,15 @@ from functools import partial
 from typing import Any, ClassVar
 
 from brain import commands
-from brain.store import Store, prefix_end
+from brain.store import Store
 from fleet._url_passwords import without_password
-from fleet.backups.volume_backups import repository_in
 from fleet.cluster.late_writes import late_backups
 from fleet.cluster.lineage import LINEAGE, Lineage
-from fleet.records import UNITS, UnitRecord, key_of
 from kernel._defects import report_if_defect
 from kernel.actor import handles
 from kernel.ports import Volumes
 
-from ..backups.repositories import open_repository
+from ..backups.repositories import chosen_repositories, open_repository
 from ..leader.leader_actor import WRITE_S, LeaderActor, Round
 from ..ports import Ports
 from ..replica.messages import Query
@@ -35,11 +33,7 @@ _REQUEST_SHARE = 1 / 60
 
 
 def _repositories(store: Store) -> list[str]:
-    prefix = key_of(UNITS, "backup")
-    addresses = {
-        repository_in(UnitRecord.load(one.value).content) for _, one in store.range(prefix, prefix_end(prefix))
-    }
-    return sorted(filter(None, addresses))
+    return sorted({address for _, address in chosen_repositories(store)})
 
 
 class LateBackups(LeaderActor):
