@@ -118,9 +118,9 @@ class StandbyAlarm(StoreClient):
     def _replica(self) -> Replica | None:
         """None while it is loading.  Queries would not do: after a start, they wait for a leader."""
         replica: Replica | None = self.raft_ref.view
-        if replica is None or (not replica.is_current and replica.raft.log.applied < replica.raft.log.commit):
+        if replica is None or not replica.is_up:
             return None
-        return replica
+        return replica if replica.is_current or replica.raft.log.applied >= replica.raft.log.commit else None
 
     async def _look(self, status: ReplicaStatus, first: str) -> None:
         """Raise or end the alarm, and deliver it.  ``first`` is the only voter, if this host is its standby."""
