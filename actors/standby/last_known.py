@@ -13,7 +13,6 @@ from fleet.ingress import settings
 from fleet.ingress.records import CONFIG, IngressConfig
 from fleet.records import (
     DONE,
-    MACHINES,
     ORDERS,
     PLACES,
     STATES,
@@ -22,7 +21,6 @@ from fleet.records import (
     VOLUMES,
     Desired,
     JobEnd,
-    MachineRecord,
     Orders,
     PlaceRecord,
     Record,
@@ -92,8 +90,8 @@ class StoreView:
     def admits_ingress(self, machine: str) -> bool:
         """Return whether the settings of the ingress, if there are any, let it run on a machine."""
         config = self.find(IngressConfig, CONFIG)
-        about = self.find(MachineRecord, MACHINES, machine)
-        return config is None or about is None or settings.is_selected(config, about.metadata)
+        metadata = dict(inventory.candidate(self.items, machine, is_flapping=False).metadata)
+        return config is None or settings.is_selected(config, metadata)
 
     def notes(self, machine: str) -> tuple[str, ...]:
         """Say which settings a takeover by this machine changes."""

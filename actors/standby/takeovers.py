@@ -22,6 +22,8 @@ from fleet.records import (
     ALIVE,
     DONE,
     LAST_VOLUME_OPERATION,
+    MACHINES,
+    ORDERS,
     PLACES,
     STATES,
     UNITS,
@@ -72,6 +74,8 @@ class Takeovers(IndexedActor):
         STATES,
         DONE,
         ALIVE,
+        MACHINES,
+        ORDERS,
         VOLUMES,
         VOLUME_OPERATIONS,
         LAST_VOLUME_OPERATION,
@@ -115,7 +119,7 @@ class Takeovers(IndexedActor):
     async def reconcile(self) -> Round:
         """Take the next step of the first group that has one."""
         takeover = self._find(Takeover, TAKEOVER)
-        if takeover is None or not self.is_busy:
+        if takeover is None or key_of(ALIVE, takeover.machine) not in self.items(ALIVE):
             return Round()
         now = round(self._ports.clock.wall(), 3)
         for group in takeover.groups:
@@ -130,9 +134,11 @@ class Takeovers(IndexedActor):
         if group.is_held and self._is_dealt_with(group):
             group = steps.entered(group, Stage.DONE, now)
         elif group.stage is Stage.STARTING:
+            if group.caveat and all(run.state.well for run in self._runs(group.excused).values()):
+                group = replace(group, caveat="")
             jobs = {unit for unit in group.awaited if (spec := self.stored.spec(unit)) and spec.type == "oneshot"}
-            group = steps.judged(group, self._runs(group), jobs, self._silence(takeover, group), now)
-        elif group.stage is Stage.RESTORING and key_of(ALIVE, takeover.machine) in self.items(ALIVE):
+            group = steps.judged(group, self._runs(group.awaited), jobs, self._silence(takeover, group), now)
+        elif group.stage is Stage.RESTORING:
             return self._start(group, now) if group.has_data else self._restore(takeover, group, now)
         return group, ([], [])
 
@@ -222,7 +228,7 @@ class Takeovers(IndexedActor):
                 group, to_start=group.to_start[_BATCH_MAX:], awaited=tuple(sorted(jobs.union(group.awaited)))
             )
             return started, self._new_runs(batch, Desired.LAUNCHED)
-        failed = tuple(unit for unit, run in self._runs(group).items() if run.state.failed and run.is_launched)
+        failed = tuple(unit for unit, run in self._runs(group.awaited).items() if run.state.failed and run.is_launched)
         return steps.entered(group, Stage.STARTING, now), self._new_runs(failed[:_BATCH_MAX], Desired.LAUNCHED)
 
     def _new_runs(self, units: tuple[str, ...], desired: Desired) -> Transaction:
@@ -233,7 +239,7 @@ class Takeovers(IndexedActor):
     def _of[R: Record](self, kind: type[R], prefix: bytes, unit: str) -> dict[str, R]:
         return {machine: kind.load(item.value) for machine, item in self.items_of(prefix, unit).items()}
 
-    def _runs(self, group: Group) -> dict[str, Run]:
+    def _runs(self, units: tuple[str, ...]) -> dict[str, Run]:
         return {
             unit: health.judge(
                 unit,
@@ -243,7 +249,7 @@ class Takeovers(IndexedActor):
                 self._end_of(unit),
                 self._unplaced.get(unit, ""),
             )
-            for unit in group.awaited
+            for unit in units
             if unit in self.stored
         }
 
@@ -252,8 +258,9 @@ class Takeovers(IndexedActor):
         if CONFIG not in self.items(CONFIG):
             return ""
         if group.name == UNIT:
+            standby = inventory.candidate(self.items, takeover.machine, is_flapping=False)
             return steps.misdirection(
-                takeover, self._find(Holder, STEERING, HOLDER), self._find(DnsState, STEERING, DNS_STATE)
+                standby, self._find(Holder, STEERING, HOLDER), self._find(DnsState, STEERING, DNS_STATE)
             )
         for unit in self.stored.launched(list(group.awaited)):
             for claim in claims_of(unit, self.stored[unit].record.content) if self._end_of(unit) is None else ():

@@ -19,6 +19,8 @@ from ..apps.parts import dependents_first
 from ..apps.records import AppRecord, Contents
 from ..deploy.health import Run
 from ..records import JobEnd, VolumeCopy, VolumeOperation, VolumePhase
+from ..scheduling.placement import Candidate
+from ..steering.dns import public_addresses
 from ..steering.records import DnsState, Holder
 from ..unitfile import names
 from ..volumes.usage import contains
@@ -227,11 +229,14 @@ def judged(group: Group, runs: Mapping[str, Run], jobs: Container[str], silence:
     return _failed(group, detail, now) if now - group.since > START_S else replace(group, detail=detail)
 
 
-def misdirection(takeover: Takeover, holder: Holder | None, dns: DnsState | None) -> str:
+def misdirection(standby: Candidate, holder: Holder | None, dns: DnsState | None) -> str:
     """Say what still leads visitors elsewhere than to the standby, or return an empty string."""
-    if holder is not None and holder.arrived != takeover.machine:
+    if holder is not None and holder.arrived != standby.id:
         return f"the floating address has not arrived{holder.problem and ': '}{holder.problem}"
-    if dns is not None and not (dns.published and set(dns.published) <= set(dns.addresses.get(takeover.machine, ()))):
+    if dns is None:
+        return ""
+    own = public_addresses(dns.addresses.get(standby.id, ()), dict(standby.metadata))
+    if not own or set(dns.published) != set(own):
         return f"the DNS records have not changed{dns.problem and ': '}{dns.problem}"
     return ""
 

@@ -17,7 +17,7 @@ from fleet.records import VolumeOperation, VolumePhase
 from fleet.sizes import format_size
 from fleet.storage.ledger import Ledger
 from fleet.volumes import _emptying, kept
-from fleet.volumes.operations import Work, is_in_place
+from fleet.volumes.operations import Work, adopts_copy, is_in_place
 from kernel._defects import report_if_defect
 from kernel.backups import Repository, Snapshot
 from kernel.errors import code_of
@@ -100,7 +100,8 @@ class VolumeWork:
         """Copy a backup or another volume to the staging directory."""
         operation = self._operation
         try:
-            await self._step(operation.target, volume, "duplicate" if operation.copy_of else "fetch")
+            action: Action = "adopt" if adopts_copy(operation) else "fetch"
+            await self._step(operation.target, volume, "duplicate" if operation.copy_of else action)
         except VolumeError as error:
             if _emptying.is_about_room(str(error)):
                 raise VolumeError(f"{error}{self._advice()}") from None
@@ -258,6 +259,8 @@ class VolumeWork:
             return operation, await self._step(operation.target, volume, "measure")
         if operation.kind == "import":
             return operation, Progress(size=operation.total_bytes)
+        if operation.snapshot_id and not operation.empties:  # A takeover's plan has found and measured it.
+            return operation, Progress(size=operation.total_bytes, snapshot=operation.snapshot_id)
         found = await self._step(operation.target, volume, "find")
         warning = found.warning
         if warning is None:  # The machine is too old to tell whether the backup is safe.

@@ -44,7 +44,7 @@ from ..._state.app_services import specs_of, stored_specs
 from ..._state.host_paths import SEARCH_S
 from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.shipped_files import require_stored
-from ..._state.takeovers import is_being_taken_over
+from ..._state.takeovers import is_being_taken_over, takeover_of
 from ..._state.volumes import all_copies, known_volumes, refuse_emptied
 from ...access import Forbidden
 from ...call import Call
@@ -96,6 +96,8 @@ async def live_inventory(call: Call, name: str) -> Inventory:
     """Return all that the live release needs, and raise :class:`Failed` if some of it cannot be read now."""
     fleet = call.fleet
     admit(call, Request(Kind.BACKUP, (name,)))
+    if (group := takeover_of(fleet, name)) is not None and not group.has_data:
+        raise Failed(f"{name} has not got its data back after the takeover: {group.detail}")
     number = find_app(fleet, name).current
     if not number:
         raise Failed(f"{name} has no live release; 'argosy volume backup' saves single volumes")
