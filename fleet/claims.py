@@ -8,7 +8,6 @@ from .apps.records import ROLLBACK_RISK, AppRecord, Phase
 from .apps.rehearsals.records import Purpose, Run
 from .conflicts import Claim, Kind
 from .records import RolloutPhase, RolloutRecord, VolumeOperation
-from .standby.takeover import COMMAND, Group
 from .volumes import operations as volumes
 
 #: The most machines or volumes that a refusal names.
@@ -76,21 +75,6 @@ def of_restore(name: str) -> Claim:
         f"and 'argosy unit stop {unit}' cancels it"
     )
     return Claim(Kind.RESTORE, f"the restore of {name}", refusal, (name,))
-
-
-def of_takeover(group: Group) -> Claim | None:
-    """Describe the takeover of an application, or its failure if that has left mixed data."""
-    name = group.name
-    if group.is_interrupted and not group.stage.is_over:
-        refusal = f"{name} is being taken over; '{COMMAND}' shows the progress"
-        return Claim(Kind.TAKEOVER, f"the takeover of {name}", refusal, (name,))
-    if group.is_held and group.is_mixed:
-        refusal = (
-            f"a takeover has restored only some volumes of {name}, so they do not fit each other. Repeat '{COMMAND}', "
-            "with --survivors keep to use them as they are"
-        )
-        return Claim(Kind.PARTIAL_ROLLBACK, f"the partial takeover of {name}", refusal, (name,))
-    return None
 
 
 def kind_of_run(purpose: Purpose, is_scheduled: bool) -> Kind:

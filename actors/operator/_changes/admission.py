@@ -16,6 +16,7 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals.records import CANDIDATES, REHEARSALS, Outcome
 from fleet.conflicts import Claim, Conflict, Kind, Request
 from fleet.records import ROLLOUTS, UNITS, VOLUME_OPERATIONS, RolloutRecord, key_of
+from fleet.standby.claims import of_takeover
 
 from ...leader.scheduling import inventory
 from .._state.app_records import find_app, rehearsals_of, unchanged
@@ -105,7 +106,7 @@ def _cancel_run(call: Call, request: Request, name: str, admission: Admission) -
 def _takeovers(fleet: FleetMirror, request: Request, guards: list[Compare]) -> list[Claim]:
     """A takeover begins with a new store, and a retry yields to what a person has done, so nothing is guarded."""
     groups = (takeover_of(fleet, name) for name in request.applications)
-    return [claim for group in groups if group is not None and (claim := claims.of_takeover(group))]
+    return [claim for group in groups if group is not None and (claim := of_takeover(group))]
 
 
 def _restores(fleet: FleetMirror, request: Request, guards: list[Compare]) -> list[Claim]:
