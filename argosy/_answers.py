@@ -1,4 +1,7 @@
-"""What the calls of a cluster return.  Fields have the names of the keys in the commands' ``--json``."""
+"""What the calls of a cluster return.  Fields have the names of the keys in the commands' ``--json``.
+
+``last_seen_s`` is 0, unless the cluster has no leader.  It is then the age of the last known state.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +19,7 @@ class Unit(Struct, frozen=True):
     health: str = ""
     restarts: int = 0
     ports: dict[str, int] = {}
+    last_seen_s: float = 0.0
 
 
 class Machine(Struct, frozen=True):
@@ -30,6 +34,7 @@ class Machine(Struct, frozen=True):
     units: int
     metadata: dict[str, str]
     problems: list[str] = []
+    last_seen_s: float | None = 0.0  # None if the machine is lost
 
 
 class Key(Struct, frozen=True):
@@ -55,7 +60,11 @@ class Release(Struct, frozen=True):
     changes: dict[str, str]
 
 
-class App(Struct, frozen=True):
+class _Aged(Struct, frozen=True, kw_only=True):
+    last_seen_s: float = 0.0
+
+
+class App(_Aged, frozen=True):
     """An application, of whose ``units`` a number are ``healthy``."""
 
     app: str

@@ -165,6 +165,7 @@ class ClientSession:
     #: whether a host that is too old for this client gets no commands
     checks_version: bool = True
     _is_local_checked: bool = False
+    _has_answer: bool = False
 
     def __post_init__(self) -> None:
         if _is_context_name(self.context) and os.path.isfile(stored := _stored_context(self.context)):
@@ -322,6 +323,7 @@ class ClientSession:
             if isinstance(error, UnansweredError) and not only_reads(Command(verb, args)):
                 die(f"{verb} was sent, but {error}; check its effect before you repeat it", UNREACHABLE)
             die(f"the cluster is not reachable: {with_context(error)}", UNREACHABLE)
+        self._has_answer = True
         self._refresh()
         return answer
 
@@ -346,6 +348,19 @@ class ClientSession:
             from .context_renewal import refresh
 
             refresh(self._client, context)
+
+    def last_seen_s(self) -> float:
+        """For how many seconds the host that has answered has known no leader; 0 if it knows one, or does not say."""
+        from actors.operator.verbs import cluster as cluster_verbs
+
+        if not self._has_answer:
+            return 0.0
+        distance_s = self._client.distance_s if isinstance(self._client, Client) else 0.0
+        try:
+            status = self.try_ask(cluster_verbs.RAFT_STATUS.name, STATUS_S + distance_s)
+        except RemoteError, ClientTimeout, UnreachableError:
+            return 0.0
+        return float(status.get("last_seen_s", 0.0))
 
     def _lacks_leader(self, seconds: float) -> bool:
         """Whether the host that did not answer in time says that it knows no leader."""

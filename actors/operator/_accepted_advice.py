@@ -15,6 +15,8 @@ from .verbs.trouble import AcceptArguments
 
 async def in_effect(call: Call) -> set[str]:
     """Return the accepted ids. This needs no quorum, and a host that cannot read its store accepts nothing."""
+    if call.fleet.is_outdated and not call.fleet.is_ready(MACHINES):  # The read would wait for a leader.
+        return set()
     try:
         item = await call.read(lambda store: store.live.get(ACCEPTED), linearizable=False)
     except ArgosyError:

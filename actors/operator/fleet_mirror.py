@@ -169,6 +169,7 @@ class FleetMirror:
         self._check_s = CHECK_S
         self._polls: Timer | None = None  # while a command waits
         self._leaderless_since: float | None = None
+        self._has_known_leader = False
 
     def follow(self, prefix: bytes, keys: bytes = b"") -> None:
         """Mirror the keys with a prefix, or only those of them that begin with ``keys``."""
@@ -280,18 +281,27 @@ class FleetMirror:
         """Note which machine leads; empty if none is known."""
         if leader:
             self._leaderless_since = None
+            self._has_known_leader = True
         elif self._leaderless_since is None:
             self._leaderless_since = self._actor.now()
 
     @property
-    def last_seen_s(self) -> float:
-        """Age of the mirrors: seconds since this host knew a leader, 0 while it does."""
+    def _leaderless_s(self) -> float:
         return round(self._actor.now() - self._leaderless_since, 1) if self._leaderless_since is not None else 0.0
+
+    @property
+    def last_seen_s(self) -> float:
+        """Age of the mirrors: seconds since this host knew a leader, even before its start; 0 while it knows one."""
+        if self.is_outdated and not self._has_known_leader:
+            replica = self._actor.raft_ref.view
+            if isinstance(replica, Replica) and replica.complete_at:
+                return max(self._leaderless_s, round(self.wall() - replica.complete_at, 1))
+        return self._leaderless_s
 
     @property
     def is_outdated(self) -> bool:
         """Whether a machine may have lost its lease without this host hearing of it."""
-        return self.last_seen_s > LEASE_S
+        return self._leaderless_s > LEASE_S
 
     def is_ready(self, prefix: bytes) -> bool:
         """Whether the mirror of a prefix has been read."""
@@ -308,6 +318,8 @@ class FleetMirror:
         why_not = "this host has not read the units and machines since it started, which takes a quorum; try again"
         if not self.is_indexed:
             why_not = "this host is still reading the units; try again"
+        elif self.is_outdated:  # It is not worth waiting for.
+            raise ReplicaError(NO_LEADER, why_not)
         try:
             await self.until(all_ready, MIRRORS_WAIT_S, lambda: why_not)
         except ReplicaError:  # unlike a timeout, this tells the caller that nothing was done

@@ -18,7 +18,7 @@ from fleet.wording import counted
 from ..doctor.destinations import with_destinations
 from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
-from ..session import ClientSession
+from ..session import UNREACHABLE, ClientSession
 from . import _summary, sites
 
 APP_TABLE: ColumnsOf[app_verbs.AppRow] = [
@@ -57,7 +57,7 @@ def read_status(session: ClientSession, name: str, verbose: bool = False) -> Ans
     if units := (status.instances if verbose else _summary.notable_units(status)):
         parts += [Table(to_builtins(units), show.UNIT_USAGE_COLUMNS), ""]
     parts += _all_findings(status) if verbose else _failures_first(status)
-    return Answer(data, *parts)
+    return Answer(data, *parts, status=UNREACHABLE if status.state == "unknown" else 0)
 
 
 def _all_findings(status: app_verbs.AppStatus) -> Iterator[str]:

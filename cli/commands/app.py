@@ -383,7 +383,10 @@ def app_list(session: ClientSession) -> Answer:
 @lists
 @pass_session
 def app_status(session: ClientSession, name: str, verbose: bool = False) -> Answer:
-    """Show an application's sites, release, requests and services."""
+    """Show an application's sites, release, requests and services.
+
+    Exits with 3 if the cluster has no leader, so that only the last known state can be shown.
+    """
     return read_status(session, name, verbose)
 
 

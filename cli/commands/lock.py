@@ -50,8 +50,7 @@ def lock() -> None:
 def lock_status(session: ClientSession, group: str) -> Answer:
     """Show which machines hold the lock, and which wait."""
     rows = session.call(lock_verbs.STATUS(group=group))
-    warnings = ["no leader: this is what the host that was asked knew last"] if rows[0].get("stale") else []
-    return Answer(rows, *(line for row in rows for line in _group_lines(row)), warnings=warnings)
+    return Answer(rows, *(line for row in rows for line in _group_lines(row)))
 
 
 def _group_lines(row: dict[str, Any]) -> list[str]:

@@ -23,7 +23,7 @@ from ._costs import warn_of_costs
 from ._exposure import fetch_advice
 from ._site_outages import warn_of_outages, warn_of_starts
 from .lazy import LazyGroup
-from .options import answers, lists, no_block_option, pass_session
+from .options import answers, lists, no_block_option, pass_session, shows
 
 #: Units of a removed machine that the warning names.
 _UNITS_NAMED_MAX = 20
@@ -50,14 +50,13 @@ def machine_list(session: ClientSession) -> Answer:
     """List machines with their state, resource usage and problems."""
     reply = session.fetch_reply(machine_verbs.LIST.query())
     rows = reply.value
-    warnings = show.outdated_by(row.last_seen_s for row in rows)
-    warnings += show.problems([(row.name, text) for row in rows for text in row.problems])
+    warnings = show.problems([(row.name, text) for row in rows for text in row.problems])
     return Answer(reply.plain, Table.of(rows, show.MACHINE_USAGE_TABLE), warnings=warnings)
 
 
 @machine.command("show")
 @click.argument("name", shell_complete=complete.machines)
-@answers
+@shows
 @pass_session
 def machine_show(session: ClientSession, name: str) -> Answer:
     """Show a machine, given its name, its ID or a prefix of its ID."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..session import ClientSession, default_dir, follow
+from ..session import UNREACHABLE, ClientSession, default_dir, follow
 
 if TYPE_CHECKING:
     from ..output.show import Answer
@@ -64,6 +64,24 @@ def answers(command: Callable[..., Answer]) -> Callable[..., None]:
     return run
 
 
+def shows(command: Callable[..., Answer]) -> Callable[..., None]:
+    """Like :func:`answers`, for a view of the cluster: it warns if that is only the last known state."""
+
+    @functools.wraps(command)
+    def run(*args: Any, **kwargs: Any) -> Answer:
+        from ..output.show import outdated
+
+        answer = command(*args, **kwargs)
+        context = click.get_current_context()
+        if (session := context.find_object(ClientSession)) is not None:
+            answer.warnings = [*outdated(session.last_seen_s()), *answer.warnings]
+        if context.params.get("again") and answer.status == UNREACHABLE:  # --watch waits for a leader.
+            answer.status = 0
+        return answer
+
+    return answers(run)
+
+
 def lists(command: Callable[..., Answer]) -> Callable[..., None]:
-    """Like :func:`answers`, with ``--watch`` for a listing."""
-    return watched(answers(command))
+    """Like :func:`shows`, with ``--watch`` for a listing."""
+    return watched(shows(command))

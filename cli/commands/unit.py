@@ -19,7 +19,7 @@ from ..units.arguments import as_name, resolve
 from . import complete
 from ._site_outages import warn_of_outages, warn_of_starts
 from .lazy import LazyGroup
-from .options import answers, as_json_option, lists, no_block_option, pass_session
+from .options import answers, as_json_option, lists, no_block_option, pass_session, shows
 
 _FILE_COLUMNS: show.Columns = [
     ("UNIT", "unit"),
@@ -286,12 +286,12 @@ def unit_list(session: ClientSession) -> Answer:
     """List units with their state, machine and resource usage."""
     rows = session.call(unit_verbs.LIST())
     hint = "" if rows else "there are no units yet: 'argosy unit start ./FILE' runs one"
-    return Answer(rows, Table(rows, show.UNIT_USAGE_COLUMNS), warnings=show.outdated(rows), hint=hint)
+    return Answer(rows, Table(rows, show.UNIT_USAGE_COLUMNS), hint=hint)
 
 
 @unit.command("status")
 @click.argument("name", callback=as_name, shell_complete=complete.units)
-@answers
+@shows
 @pass_session
 def unit_status(session: ClientSession, name: str) -> Answer:
     """Show a unit's state, processes, history and last log lines.
@@ -311,7 +311,7 @@ def unit_status(session: ClientSession, name: str) -> Answer:
 
 @unit.command("why")
 @click.argument("name", callback=as_name, shell_complete=complete.units)
-@answers
+@shows
 @pass_session
 def unit_why(session: ClientSession, name: str) -> Answer:
     """Explain a unit's placement, or why it cannot be scheduled."""

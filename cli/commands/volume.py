@@ -49,7 +49,7 @@ from .backups.options import (
     policy_options,
     print_warnings,
 )
-from .options import answers, in_place_option, lists, no_block_option, no_keep_option, pass_session
+from .options import answers, in_place_option, lists, no_block_option, no_keep_option, pass_session, shows
 
 if TYPE_CHECKING:
     from actors.operator.verbs.volume import OperationRow
@@ -110,7 +110,7 @@ def volume_list(session: ClientSession) -> Answer:
 
 @volume.command("show")
 @click.argument("name", shell_complete=complete.volumes)
-@answers
+@shows
 @pass_session
 def volume_show(session: ClientSession, name: str) -> Answer:
     """Show where a volume is, and how it affects the placement of units."""

@@ -282,17 +282,11 @@ def machine_problems(rows: Iterable[Mapping[str, Any]]) -> list[str]:
     return problems([(row["name"], text) for row in rows for text in row.get("problems", ())])
 
 
-def outdated(rows: Iterable[Mapping[str, Any]]) -> list[str]:
-    """A warning if a listing was made without a leader: how old it is."""
-    return outdated_by(row.get("last_seen_s") for row in rows)
-
-
-def outdated_by(ages: Iterable[float | None]) -> list[str]:
-    """Like :func:`outdated`, given the seconds since each row was last seen."""
-    seconds = max(filter(None, ages), default=0.0)
+def outdated(seconds: float) -> list[str]:
+    """A warning if a host has known no leader for so many seconds."""
     if seconds < 1:
         return []
     return [
-        f"the cluster has had no leader for {age(seconds)}, and this is what was known before; "
-        "`argosy cluster status` shows which members are missing"
+        f"this is the last known state, as of {stamp(time.time() - seconds)}: the cluster has had no leader for "
+        f"{age(seconds)}. 'argosy doctor' shows what to do"
     ]

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from ..cluster._standby import heirs
 from ..cluster.voters import FIRST_VOTERS
 from ..problem_codes import ProblemCode
 from ..records import MachineRecord, Role
@@ -18,7 +19,7 @@ from ..window import may_share
 from ..wording import counted
 from .broken_paths import REPAIR_LINK, REPAIR_LINK_OF_VOTERS
 from .equipment import NEW_MACHINE, NO_EQUIPMENT, OPEN_PORTS, Equipment
-from .machines import INSTALL_PACKAGE, REGAIN_QUORUM, RESTART_HOST
+from .machines import INSTALL_PACKAGE, REGAIN_QUORUM, RESTART_HOST, TAKE_OVER, takeover_remedy
 from .production import REPOSITORY
 from .report import Check, Problem, some
 from .trouble import Kind, Severity, argosy, deploy_again, id_of
@@ -84,6 +85,8 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
     if unable:
         remedy = f"Repair {some(unable)}. To see the cause, such as a full or faulty disk"
         return [replace(problem, remedy=remedy, fix=argosy("machine", "show", unable[0]))]
+    if voters.margin < 0 and silent and heirs(voters.voting, voters.standby):
+        return [replace(problem, remedy=takeover_remedy(silent[0], voters.standby[0]), fix=TAKE_OVER)]
     if voters.margin < 0:
         return [replace(problem, remedy=REGAIN_QUORUM, fix=RESTART_HOST, fix_on=some(silent) or "each missing voter")]
     if silent and silent[0] in running:
@@ -111,8 +114,8 @@ def _choice_of_two(voters: Voters) -> str:
     (first,) = voters.voting
     (second,) = voters.standby
     return (
-        f"{second} is a standby, so the cluster works without it. If {first} is lost, run 'argosy cluster recover' on "
-        f"{second}. After '{argosy('cluster', 'voters', '--promote', second)}', {second} would have every write to "
+        f"{second} is a standby, so the cluster works without it. If {first} is lost, run '{TAKE_OVER}'. "
+        f"After '{argosy('cluster', 'voters', '--promote', second)}', {second} would have every write to "
         "the store, but the cluster would need both"
     )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
@@ -22,6 +23,7 @@ from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 NEARLY_FULL = _disk_limits.NEARLY_FULL
 _MIB = 1024 * 1024
 REGAIN_QUORUM = "Start or reconnect the voters. Use 'argosy cluster recover' only if a majority is permanently lost"
+TAKE_OVER = argosy("cluster", "takeover")
 FREE_SPACE = "Free space on that disk, or enlarge it. To remove all unused images, including recently pushed ones"
 INSTALL_PACKAGE = argosy("machine", "add", "HOST", "--package", "FILE")
 RESTART_HOST = "systemctl restart argosy"
@@ -216,6 +218,24 @@ def no_quorum(cluster: str, asked: str, since: float) -> Trouble:
         fix=RESTART_HOST,
         fix_on="each missing voter",
         details=argosy("cluster", "status"),
+    )
+
+
+def takeover_remedy(voter: str, standby: str) -> str:
+    """What to do when a standby has lost the only voter.  It cannot tell a dead server from a broken link."""
+    return f"Start or reconnect {voter}. If it is off and will not return soon, let {standby} take over"
+
+
+def no_only_voter(cluster: str, standby: str, voter: str, since: float) -> Trouble:
+    """A standby has lost its leader, which no other machine can replace by itself."""
+    return replace(
+        no_quorum(cluster, standby, since),
+        summary=f"the standby {standby} cannot reach {voter}, the only voter",
+        reason=f"it has only the last known state, as of {datetime.fromtimestamp(since, UTC):%Y-%m-%d %H:%M:%S} UTC. "
+        f"Either {voter} is down with all that runs on it, or only the link between them is broken",
+        remedy=takeover_remedy(voter, standby),
+        fix=TAKE_OVER,
+        fix_on="",
     )
 
 

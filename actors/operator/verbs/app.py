@@ -273,12 +273,13 @@ class AppProgress(Struct):
     maintenance_advice: str = ""
 
 
-class _CloneFields(Struct, kw_only=True):
+class _AppRowKeywords(Struct, kw_only=True):
+    last_seen_s: float = 0.0  # the age of this row, if the host that answers knows no leader
     clone_of: str | None = None  # the source, if the application is a clone
     expires: float | None = None
 
 
-class AppRow(_CloneFields):
+class AppRow(_AppRowKeywords):
     """An application.  ``units``: how many it should run; ``healthy``: those that are well, or have completed."""
 
     app: str

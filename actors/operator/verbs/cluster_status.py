@@ -43,6 +43,7 @@ class ClusterStatus(Struct):
     drift: list[Drift] = []
     problems: list[ProblemRow] = []  # of all machines, those of members first
     broken_links: list[tuple[str, str]] = []  # the names of voters that cannot reach each other
+    last_seen_s: float = 0.0  # seconds since the host that answers knew a leader; 0 while it does
 
 
 class Operations(Struct):

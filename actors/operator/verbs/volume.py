@@ -180,8 +180,8 @@ LEFT = "left"
 class VolumeRow(Struct):
     """A volume on a machine.
 
-    ``state``: ready, old, lost, moving, converting, restoring, importing or missing; ``moving_to``: the name of its
-    next machine; ``operation``: a move or restore that is under way, or the last one if that has failed.
+    ``state``: ready, old, lost, moving, converting, restoring, importing, missing or unknown; ``moving_to``: the name
+    of its next machine; ``operation``: a move or restore that is under way, or the last one if that has failed.
     """
 
     volume: str
@@ -194,6 +194,7 @@ class VolumeRow(Struct):
     size: int | None = None  # bytes, of a replicated one
     used: int | None = None
     copy: CopyProgress | None = None
+    last_seen_s: float = 0.0  # the age of this row, if the host that answers knows no leader
 
     @property
     def is_volume(self) -> bool:

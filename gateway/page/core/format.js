@@ -45,8 +45,9 @@ export function localTime(time) {
 }
 
 /** The time of day, with the date unless that is today's. */
-export function moment(time) {
-  return localTime(time).slice(0, 10) === localTime(now()).slice(0, 10) ? clock(time) : `${day(time)}, ${clock(time)}`;
+export function moment(time, withSeconds = true) {
+  const shown = clock(time, withSeconds);
+  return localTime(time).slice(0, 10) === localTime(now()).slice(0, 10) ? shown : `${day(time)}, ${shown}`;
 }
 
 /** A word of a shell command. */

@@ -1,7 +1,7 @@
 // Whether what the page shows is current.
 
 import { isConsole } from "../core/api.js";
-import { clock, sentence } from "../core/format.js";
+import { clock, moment, sentence } from "../core/format.js";
 import { ask } from "../core/queries.js";
 
 export const askCluster = () => ask("cluster.status");
@@ -17,6 +17,9 @@ export function connection() {
   if (error) return { word: "No answer", tone: "bad", warning: `${sentence(error.message)}.${since}` };
   if (isStale) return { word: "No answer", tone: "warn", warning: `The cluster has not answered for some time.${since}` };
   if (!value) return { word: "Connecting", tone: "off" };
-  if (!value.leader) return { word: "No leader", tone: "bad", warning: "The cluster has no leader. What you see may be out of date." };
+  if (!value.leader) {
+    const asOf = value.last_seen_s ? `, as of ${moment(answeredAt / 1000 - value.last_seen_s, false)}` : "";
+    return { word: "No leader", tone: "bad", warning: `The cluster has no leader. This is the last known state${asOf}.` };
+  }
   return { isLive: true, word: "Live", tone: "ok" };
 }

@@ -170,6 +170,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         instances=instances,
         releases=history,
         token=token,
+        last_seen_s=row.last_seen_s,
     )
     status.clone_of, status.expires = row.clone_of, row.expires
     if (record.releases[-1].failure or record.releases[-1].relapse) and record.current and not row.clone_of:
@@ -328,7 +329,7 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
         state = "running" if record.window is None else "maintenance"
     if record.window is not None and state != "maintenance":
         detail = "; ".join(filter(None, ("in maintenance", detail)))
-    return _of_clone(fleet, AppRow(name, record.current, state, units, healthy, detail))
+    return _of_clone(fleet, AppRow(name, record.current, state, units, healthy, detail, last_seen_s=fleet.last_seen_s))
 
 
 def _of_clone[Row: AppRow](fleet: FleetMirror, row: Row) -> Row:

@@ -50,6 +50,7 @@ class CallerStatus(ReplicaStatus, frozen=True):
     """A peer's status for one caller.  The command line asks for it after each command."""
 
     access_ends: float | None = None  # when the caller's role expires
+    last_seen_s: float = 0.0  # seconds since the host knew a leader
 
 
 async def show_raft(call: Call, _: Arguments) -> CallerStatus:
@@ -62,6 +63,7 @@ async def show_raft(call: Call, _: Arguments) -> CallerStatus:
         cannot_write=problems.cannot_write,
         is_indexed=call.fleet.is_indexed,
         access_ends=call.access_ends,
+        last_seen_s=call.fleet.last_seen_s,
     )
 
 
@@ -102,6 +104,7 @@ def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition
         store=STORES[0] if status.external else STORES[1],
         drift=drift.find(machines.values()),
         problems=_problems(call, status, found),
+        last_seen_s=call.fleet.last_seen_s,
     )
 
 

@@ -134,6 +134,8 @@ async def check(call: Call, _: Arguments) -> Report:
         await _run(_CHECKS_OF_RECORDS, exam)
         for one in _OF_RECORDS if not status.leader else ():
             findings.skip(one, next(iter(troubles.unchecked.values()), "the leader does not answer"))
+    if not status.leader:
+        findings.skip_rest("the cluster has no leader")
     return await _report(call, findings)
 
 

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable
 import msgspec
 from msgspec.structs import replace
 
+from fleet.cluster._standby import heirs
 from fleet.notify.heartbeat import troubles_of
 from fleet.records import LOCKS, MACHINES, UnitRecord, key_of, name_in
 from fleet.retirement.records import RETIREMENT, Retirement
@@ -107,6 +108,14 @@ def _is_scheduled(unit: str, record: UnitRecord) -> bool:
         return False
 
 
+def _no_quorum(call: Call, status: ReplicaStatus) -> Trouble:
+    here = status.name_of(call.host.machine)
+    since = call.wall() - call.fleet.last_seen_s
+    if call.host.machine in heirs(status.voters, status.learners):
+        return machines.no_only_voter(call.host.cluster, here, status.name_of(status.voters[0]), since)
+    return machines.no_quorum(call.host.cluster, here, since)
+
+
 class _Survey:
     """Collects the troubles of some kinds, and notes what could not be checked."""
 
@@ -125,7 +134,7 @@ class _Survey:
         fleet = self._call.fleet
         here = status.name_of(call.host.machine)
         if not status.leader and fleet.is_outdated:
-            self._found.append(machines.no_quorum(call.host.cluster, here, call.wall() - fleet.last_seen_s))
+            self._found.append(_no_quorum(call, status))
             self._skip(set(Kind) - {Kind.NO_QUORUM}, f"{here} knows no leader, and shows what it saw last")
         elif not status.leader:
             self._skip(self._kinds, "a leader is being elected")

@@ -64,11 +64,17 @@ def list_volumes(call: Call, _: Arguments) -> list[VolumeRow]:
 
 
 async def list_volumes_in_turns(call: Call, _: Arguments) -> list[VolumeRow]:
-    """As :func:`list_volumes`, but the host does other work in between."""
+    """As :func:`list_volumes`, but the host does other work in between, and marks what may be out of date."""
     rows = list[VolumeRow]()
     pace = Pace(call.actor)
     for _step in _add_rows(call.fleet, rows):
         await pace.rows()
+    if age := call.fleet.last_seen_s:
+        here = call.fleet.machine_name(call.host.machine)
+        for row in rows:
+            row.last_seen_s = age
+            if call.fleet.is_outdated and row.state == "ready" and (row.machine != here or row.kind != "local"):
+                row.state = "unknown"
     return rows
 
 
