@@ -319,7 +319,7 @@ class FleetMirror:
         if not self.is_indexed:
             why_not = "this host is still reading the units; try again"
         elif self.is_outdated:  # It is not worth waiting for.
-            raise ReplicaError(NO_LEADER, why_not)
+            raise ReplicaError(NO_LEADER, f"no leader has been known here for {self.last_seen_s:.0f} s, and {why_not}")
         try:
             await self.until(all_ready, MIRRORS_WAIT_S, lambda: why_not)
         except ReplicaError:  # unlike a timeout, this tells the caller that nothing was done

@@ -18,7 +18,7 @@ from fleet.troubles import advice
 from fleet.troubles._incidents import network_finding_id
 from fleet.troubles.machines import RESTART_HOST
 from fleet.troubles.report import Check, Findings, Problem, Report, some
-from fleet.troubles.trouble import Severity, argosy
+from fleet.troubles.trouble import Kind, Severity, argosy, id_of
 from transport import ca
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -53,15 +53,19 @@ class Examination:
             self._findings.add([_unreachable(self._session.endpoints, error)])
             checks = list(Check)  # to leave one out might hide this problem
         else:
-            if Check.NETWORK in checks:
-                self._check_entrances()
-            if Check.PRIVATE_NETWORK in checks:
-                self._check_private_network()
-            if Check.NOTIFICATIONS in checks:
-                self._check_notifications()
+            if id_of(Kind.NO_QUORUM) not in self._findings:  # Further questions would only delay that report.
+                self._check_from_here()
         self._check_context()
         self._findings.skip_rest("the responding host runs an earlier version of Argosy")
         return replace(self._findings.report(self._cluster, checks), access_ends=self._access_ends)
+
+    def _check_from_here(self) -> None:
+        if Check.NETWORK in self._checks:
+            self._check_entrances()
+        if Check.PRIVATE_NETWORK in self._checks:
+            self._check_private_network()
+        if Check.NOTIFICATIONS in self._checks:
+            self._check_notifications()
 
     def _check_context(self) -> None:
         """The caller's access ends with its certificate, or with its role."""

@@ -44,6 +44,8 @@ async def _probe(call: Call, machine: str, rounds: int) -> Probe:
     if machine == call.host.machine:
         return Probe(True, Reading(0.0, 0.0))
     if not await _answers(call, machine):
+        if call.fleet.is_outdated:  # The report of an outage must not wait.
+            return Probe(False)
         await call.actor.sleep(AGAIN_S)
         if not await _answers(call, machine):
             return Probe(False)

@@ -399,14 +399,15 @@ _CHECKS_OF_CLUSTER = (
     _Row(lambda exam: _other_networks.check(exam.call, exam.findings, exam.troubles), needs_leader=True),
     _Row(_check_cluster),
 )
-#: The checks that follow if this host has the records.
+#: The checks that follow if this host has the records. Without a leader, nobody knows which machines are lost, so a
+#: check that asks them would delay the report of the outage.
 _CHECKS_OF_RECORDS = (
     _Row(lambda exam: _check_machines(exam.call, exam.findings, exam.call.fleet.machines(), exam.troubles)),
-    _Row(lambda exam: _check_applications(exam.call, exam.findings, exam.troubles)),
-    _adding(host_paths.check_originals),
-    _adding(volatile_paths.check),
-    _adding(old_containers.check),
-    _adding(own_proxies.check),
+    _Row(lambda exam: _check_applications(exam.call, exam.findings, exam.troubles), needs_leader=True),
+    _adding(host_paths.check_originals, needs_leader=True),
+    _adding(volatile_paths.check, needs_leader=True),
+    _adding(old_containers.check, needs_leader=True),
+    _adding(own_proxies.check, needs_leader=True),
     _listing(unevenness),
     _listing(limits.problems),
     _Row(lambda exam: distances.check_sites(exam.call, exam.findings, exam.network.silent()), needs_leader=True),
