@@ -49,6 +49,8 @@ PARTS = {
     "locks": lock_verbs.STATUS(),
     "rollouts": deploy_verbs.ROLLOUTS(),
 }
+#: What of the cluster's status the page shows.
+_OF_CLUSTER = ("name", "leader", "term", "revision", "quorum_margin", "members", "last_seen_s")
 #: What of a unit's row the page shows; ages and process ids would make every overview differ.
 _SHOWN = (
     "unit",
@@ -79,9 +81,7 @@ def overview_of(parts: dict[str, Any]) -> dict[str, Any]:
     up, wanted = up_and_wanted(units)
     cluster = parts["cluster"]
     return {
-        "cluster": None
-        if cluster is None
-        else {key: cluster[key] for key in ("name", "leader", "term", "revision", "quorum_margin", "members")},
+        "cluster": None if cluster is None else {key: cluster[key] for key in _OF_CLUSTER if key in cluster},
         "machines": [{k: v for k, v in row.items() if k != "last_seen_s"} for row in parts["machines"] or []],
         "units": [{key: row[key] for key in _SHOWN if key in row} for row in order[:ROWS_MAX]],
         "units_in_all": len(units),

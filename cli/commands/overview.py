@@ -103,7 +103,7 @@ def _render(overview: Overview, sort: str | None = None) -> Group:
         f"units {running} of {wanted} up{f', {completed} completed' if completed else ''}"
     )
     parts: list[Any] = [Text(head, "bold"), Text(), screen.table(show.lines(overview.machines, _MACHINE_COLUMNS))]
-    problems = show.machine_problems(overview.machines)
+    problems = show.outdated(status.get("last_seen_s", 0.0)) + show.machine_problems(overview.machines)
     parts += [Text(line, "bold red") for line in problems]
     rollouts = [row for row in overview.rollouts if not row["ended"]]
     if rollouts:

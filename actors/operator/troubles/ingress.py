@@ -92,8 +92,9 @@ class IngressTroubles:
         found = []
         worked_since = began
         if is_enabled:
-            seen = await _ask_ingresses(call) if examiner.routed and began >= self._recount_at else _Seen({}, {})
             # Without a quorum, it is not known which machines are up.
+            may_ask = examiner.routed and began >= self._recount_at and not call.fleet.is_outdated
+            seen = await _ask_ingresses(call) if may_ask else _Seen({}, {})
             holders = await holdings(call, HOLDING_S, linearizable=False) if not call.fleet.last_seen_s else {}
             worked_since = call.actor.now()  # A silent machine costs no work, and is the worst time for old results.
             found = await _find(call, examiner, seen, holders)

@@ -76,7 +76,9 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
                 detail = f"waiting up to {part.policy.deadline:g} s for an answer that is no server error"
                 down = units
         down = [*down, *(run for run in closed if run not in down)]
-        state = "unknown" if fleet.is_outdated else state
+        if fleet.is_outdated:
+            state = "unknown"
+            detail = detail and f"last known: {detail}"
         cause = _cause(one, down) if state in ("failed", "degraded") else None
         found.append(
             ServiceRow(

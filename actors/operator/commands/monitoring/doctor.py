@@ -105,13 +105,13 @@ def _adding(check: Callable[[Call, Findings], Awaitable[None]], needs_leader: bo
     return _Row(lambda exam: check(exam.call, exam.findings), needs_leader)
 
 
-def _listing(problems: Callable[[Call], Awaitable[list[Problem]]]) -> _Row:
+def _listing(problems: Callable[[Call], Awaitable[list[Problem]]], needs_leader: bool = False) -> _Row:
     """Return the row of a check that returns its problems."""
 
     async def run(exam: _Examination) -> None:
         exam.findings.add(await problems(exam.call))
 
-    return _Row(run)
+    return _Row(run, needs_leader)
 
 
 async def check(call: Call, _: Arguments) -> Report:
@@ -409,7 +409,7 @@ _CHECKS_OF_RECORDS = (
     _adding(old_containers.check, needs_leader=True),
     _adding(own_proxies.check, needs_leader=True),
     _listing(unevenness),
-    _listing(limits.problems),
+    _listing(limits.problems, needs_leader=True),
     _Row(lambda exam: distances.check_sites(exam.call, exam.findings, exam.network.silent()), needs_leader=True),
     _adding(_check_targets, needs_leader=True),
     _adding(failover.check, needs_leader=True),
