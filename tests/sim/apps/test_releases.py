@@ -24,7 +24,7 @@ def test_a_release_runs_its_job_first_and_then_rolls_services_in_order(shop: Sho
     assert shop.started[:2] == ["db 1", "migrate 1"] and len(shop.started) == 5
     [row] = shop.fleet.do("app.list")
     expected = {"app": "shop", "release": 1, "state": "running", "units": 5, "healthy": 5, "detail": ""}
-    assert row == expected | {"clone_of": None, "expires": None}
+    assert row == expected | {"clone_of": None, "expires": None, "last_seen_s": 0.0}
     assert shop.deploy()["release"] == 1 and shop.started == []
     release = shop.deploy(db="2", migrate="2", web="2")
     assert shop.started == ["migrate 2", "db 2", "web@1 2", "web@2 2", "web@3 2"]
