@@ -51,6 +51,7 @@ from fleet.records import (
 from fleet.retirement.records import RETIREMENT
 from fleet.scheduling.placement import Placements
 from fleet.scheduling.site_brake import BRAKE_RELEASE
+from fleet.standby.takeover import TAKEOVER
 from fleet.steering.records import PROBES
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.daemons import STORAGE_UNITS
@@ -107,6 +108,7 @@ MIRRORED = (
     APPS,
     ROUND,
     RETIREMENT,
+    TAKEOVER,
     STALLS,
     PROBES,
     REACH,

@@ -42,6 +42,7 @@ from ..._changes.admission import admit, admit_and_commit
 from ..._changes.edits import EDIT_TRIES, change_units, want
 from ..._state.app_records import catch_up, contents, find_app, one_offs, remembered_of, unit_states, with_extras
 from ..._state.app_services import parts_of
+from ..._state.takeovers import takeover_of
 from ..._state.units import is_timer
 from ..._state.volumes import all_copies, find_copy, is_replicated, volumes_of
 from ...access import Forbidden
@@ -308,6 +309,9 @@ def _summary(fleet: FleetMirror, name: str, record: AppRecord, services: list[Se
     if fleet.is_outdated:
         state = "unknown"
         detail = "the cluster has no leader"
+    elif (group := takeover_of(fleet, name)) is not None:
+        state = "stopped" if group.is_held else "degraded"
+        detail = f"takeover: {group.detail or group.stage}"
     elif deployment is not None:
         state = {Phase.RETURNING: "rolling-back", Phase.REMOVING: "removing"}.get(deployment.phase, "deploying")
         detail = f"release {newest.number}" if state == "deploying" else detail
