@@ -66,9 +66,9 @@ def wrapper_folder(version: str = os.environ.get(VARIABLE, "")) -> Path:
     return folder
 
 
-def mount_command() -> str:
+def mount_command(version: str = os.environ.get(VARIABLE, "")) -> str:
     """A shell command for a private mount namespace, after which units find the wrapper first."""
-    return f"mount -n --bind {shlex.quote(str(wrapper_folder()))} /usr/local/sbin"
+    return f"mount -n --bind {shlex.quote(str(wrapper_folder(version)))} /usr/local/sbin"
 
 
 def _cheapen(repository: Path, password: bytes) -> None:
