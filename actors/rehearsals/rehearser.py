@@ -17,13 +17,14 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals import updates
 from fleet.apps.rehearsals.records import CANDIDATES, LINE_CHARS_MAX, REHEARSALS, Purpose, Rehearsals, Run
 from fleet.records import key_of, name_in
+from fleet.standby.takeover import TAKEOVER
 from kernel._defects import report_if_defect
 from kernel.errors import code_of
 
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 from . import runs, updating
 from .trial import remove_clone
-from .work import Interrupted, RunWork, Work
+from .work import Interrupted, RunWork, Work, group_in_takeover
 
 logger = logging.getLogger("argosy.rehearsals")
 
@@ -42,7 +43,7 @@ class Rehearser(LeaderActor):
     """
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (REHEARSALS,)
-    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (APPS,)
+    WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (APPS, TAKEOVER)
 
     def on_lead(self) -> None:
         """Start a Raft term with no tasks. Those of an earlier term notice the change, and end by themselves."""
@@ -93,7 +94,7 @@ class Rehearser(LeaderActor):
             application = AppRecord.load(stored_app)
             if purpose is Purpose.UPDATE and claims.of_failed_migration(name, application):
                 continue
-            if application.deployment is None:
+            if application.deployment is None and group_in_takeover(self, name) is None:
                 self._start(name, updating.search if purpose is Purpose.UPDATE else _add_drill)
                 break
         return Round(deletions)

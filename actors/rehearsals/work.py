@@ -31,6 +31,8 @@ from fleet.apps.rehearsals.records import (
 from fleet.conflicts import Conflict, Request
 from fleet.notify.records import REPORTED, Group, Notice, Reported, notice_key
 from fleet.records import key_of
+from fleet.standby import takeover as takeovers
+from fleet.standby.claims import of_takeover
 from kernel._defects import report_if_defect
 from kernel.errors import ArgosyError, ExpectedError, outcome_of
 
@@ -78,6 +80,13 @@ class EndedByUnit(Ended):
 def lines(texts: Iterable[str]) -> tuple[str, ...]:
     """Fit texts into a report: keep the last ``LINES_MAX``, and truncate each to ``LINE_CHARS_MAX``."""
     return tuple(text[:LINE_CHARS_MAX] for text in texts)[-LINES_MAX:]
+
+
+def group_in_takeover(actor: LeaderActor, name: str) -> takeovers.Group | None:
+    """Return an application's group while a takeover keeps it down."""
+    item = actor.items(takeovers.TAKEOVER).get(takeovers.TAKEOVER)
+    group = takeovers.Takeover.load(item.value).of_application(name) if item is not None else None
+    return group if group is not None and group.is_down else None
 
 
 class Work:
@@ -192,6 +201,8 @@ class Work:
         if run is None or (earlier is not None and earlier.number == run.number):
             return []
         running = [claims.of_release(self.name, self.app), claims.of_failed_migration(self.name, self.app)]
+        if (group := group_in_takeover(self.actor, self.name)) is not None:
+            running.append(of_takeover(group))
         if earlier is not None:
             running.append(claims.of_run(self.name, earlier, self.app))
         request = Request(claims.kind_of_run(run.purpose, run.is_scheduled), (self.name,))

@@ -44,6 +44,8 @@ from fleet.records import (
     key_of,
 )
 from fleet.retirement.records import RETIREMENT
+from fleet.standby.sources import Source
+from fleet.standby.takeover import TAKEOVER, Group, Return, Takeover
 from fleet.steering.records import TOUR, Tour
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster
 from fleet.updates.rounds import ROUND, RebootRound
@@ -141,6 +143,8 @@ class Scene:
         """Ask for the admission that precedes the leader's write."""
 
         def items(prefix):
+            if prefix == TAKEOVER:
+                return self.live
             key = key_of(prefix, "shop")
             return {key: self.live.get(key) or SimpleNamespace(value=b"{}")}
 
@@ -261,6 +265,9 @@ STAGES: dict[Kind, Callable[[Scene], object]] = {
     Kind.STORAGE_CHANGE: lambda scene: scene.plant(
         CLUSTER, StorageCluster("id", members=(Member("9", "m9", "10.0.0.9", 1, 2**30),))
     ),
+    Kind.TAKEOVER: lambda scene: scene.plant(
+        TAKEOVER, Takeover("m0", "root", 0.0, groups=(Group("shop", 2, volumes=(Return(Source(VOLUME, "lost")),)),))
+    ),
     Kind.INGRESS_TEST: lambda scene: scene.plant(TOUR, Tour("id", "1", "2")),
     Kind.CERTIFICATE_ORDER: lambda scene: scene.plant(
         certificates.ORDERS + b"shop.example", certificates.OrderRecord("", "")
@@ -281,6 +288,7 @@ LISTED = {
     certificates.ORDERS: Kind.CERTIFICATE_ORDER,
     UPDATES: Kind.SYSTEM_UPDATE,
     ROUND: Kind.REBOOT,
+    TAKEOVER: Kind.TAKEOVER,
     TOUR: Kind.INGRESS_TEST,
 }
 
