@@ -58,6 +58,12 @@ CATALOGUE = {
         ),
         Metric(
             "gauge",
+            "argosy_app_standby_copy_timestamp_seconds",
+            "When the data in a standby's copy was backed up; 0 if it has none, or is not running (leader only).",
+            ("app", "standby"),
+        ),
+        Metric(
+            "gauge",
             "argosy_cluster_backup_timestamp_seconds",
             "When 'cluster backup' last succeeded, or 0 (leader only).",
         ),

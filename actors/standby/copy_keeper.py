@@ -32,7 +32,7 @@ from . import holdings
 from .messages import Survey
 from .repositories import Repositories, in_thread
 
-logger = logging.getLogger("argosy.backup")
+logger = logging.getLogger("argosy.standby")
 
 #: Seconds between two looks at the store, and at the room on the disk.
 LOOK_S = 5.0
@@ -71,6 +71,7 @@ class CopyKeeper(StoreClient):
         self._read_at: tuple[str, int] | None = None  # the only voter, and the revision of the store
         self._needed: set[str] = set()  # the volumes whose copies must stay
         self._kept: set[str] | None = None  # the volumes that may have a copy, finished or not
+        self._whole: set[str] = set()  # those whose copies were finished at the last look
         self._copying: set[str] = set()  # An update is interrupted when its volumes leave this set.
         self._is_working = self._is_looking = False
 
@@ -135,7 +136,7 @@ class CopyKeeper(StoreClient):
         self._is_looking = True
         try:
             if self._kept is None:
-                self._kept = set(await self._finished())
+                self._kept = set(await self._work(self._port.begun))
             if (first := _first_server(replica)) or self._kept or self._jobs:
                 self._follow(replica, first)
                 await self._tidy(replica, first)
@@ -157,7 +158,7 @@ class CopyKeeper(StoreClient):
         known, self._jobs = self._jobs, {}
         reported = _stored_report(replica).rows
         for group in holdings.read_groups(store) if first else ():
-            if all(holding.machine != first for holding in group.holdings):
+            if not group.has_volumes_on(first):
                 continue
             job = self._jobs[group.name] = known.get(group.name) or _Job(group, reported.get(group.name, Readiness()))
             if group.has_news(job.group) or (job.is_new and job.row == Readiness()):
@@ -175,8 +176,15 @@ class CopyKeeper(StoreClient):
         if replica.is_current and not self._is_working:
             for volume in sorted(self._kept - self._needed):
                 await self._remove(volume)
-        if first and self._kept and (gone := await self._work(self._port.give_way)):
-            logger.warning("deleted the copies of %s, because the disk is short of room", ", ".join(gone))
+        if not (first and self._kept):
+            return
+        expected = self._needed - holdings.volumes_sent_to(replica.store, replica.machine)
+        gone = set(await self._work(self._port.give_way))
+        whole = set(await self._finished())
+        gone |= (self._whole - whole) & self._kept & expected  # Restores and backups here also take their room.
+        self._whole = whole
+        if gone:
+            logger.warning("the copies of %s were deleted, because the disk is short of room", ", ".join(sorted(gone)))
             self._copying = self._copying.difference(gone)
             for job in self._jobs.values():
                 if any(holding.volume in gone for holding in job.group.holdings):
@@ -186,6 +194,7 @@ class CopyKeeper(StoreClient):
 
     async def _remove(self, volume: str) -> None:
         assert self._kept is not None
+        self._whole.discard(volume)
         await self._work(partial(self._port.remove, volume))
         self._kept.discard(volume)
 
@@ -270,7 +279,7 @@ def _first_server(replica: Replica) -> str:
     if replica.machine not in replica.raft.config.learners:
         return ""
     status = replica.status()
-    return status.voters[0] if status.id in heirs(status.voters, status.learners) else ""
+    return status.voters[0] if not status.external and status.id in heirs(status.voters, status.learners) else ""
 
 
 def _stored_report(replica: Replica) -> CopyReport:

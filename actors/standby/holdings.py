@@ -52,7 +52,7 @@ def read_groups(store: Store) -> list[Group]:
             exclusion = "it belongs to a clone, which has no backups"
         elif PATH_VOLUME in volume and volume in path_volumes(_specs(store, record.units[-1:])):
             exclusion = "it stands for host paths, which no backup holds"
-        holding = Holding(volume, machine, repositories.get(_backup_unit_of(volume), ""), exclusion)
+        holding = Holding(volume, machine, repositories.get(backup_unit_of(volume), ""), exclusion)
         grouped.setdefault((application or volume, application), []).append(holding)
     return [_group(store, *names, holdings, repositories) for names, holdings in sorted(grouped.items())]
 
@@ -65,7 +65,8 @@ def _local_records(store: Store) -> Iterator[tuple[str, str, VolumeCopy]]:
             yield machine, volume, record
 
 
-def _backup_unit_of(volume: str) -> str:
+def backup_unit_of(volume: str) -> str:
+    """Return the service of ``volume backup``."""
     return f"{unit_stem(volume)}.service"
 
 
@@ -73,7 +74,7 @@ def _group(store: Store, name: str, application: str, holdings: list[Holding], r
     repository = repositories.get(backup_unit(application), "")
     group = Group(name, application, tuple(holdings), repository)
     services = [backup_unit(application), release_backup_unit(application)]
-    services += [_backup_unit_of(holding.volume) for holding in holdings]
+    services += [backup_unit_of(holding.volume) for holding in holdings]
     keys = [key_of(DONE, service) for service in services]
     keys += [key_of(SECRETS, secret) for address in group.repositories for secret in secrets_of(address)]
     group = group._replace(revision=max((store.live[key].mod for key in keys if key in store.live), default=0))
@@ -127,8 +128,18 @@ def volumes_in_need(store: Store, first: str) -> set[str]:
     """Return the volumes whose copies must stay: those of lost machines, and those that wait for a restore."""
     records = _local_records(store)
     needed = {volume for home, volume, _ in records if is_lost(store, home, first)}
-    for _, item in store.range(VOLUME_OPERATIONS, prefix_end(VOLUME_OPERATIONS)):
-        operation = VolumeOperation.load(item.value)
+    for operation in _operations(store):
         if operation.kind == "restore" and (not operation.phase.is_over or usage.is_awaited(operation)):
             needed.update(operation.volumes)
     return needed
+
+
+def volumes_sent_to(store: Store, machine: str) -> set[str]:
+    """Return the volumes that are being moved to a machine or restored on it. Each takes the place of its copy."""
+    running = (operation for operation in _operations(store) if not operation.phase.is_over)
+    return {volume for operation in running if operation.target == machine for volume in operation.volumes}
+
+
+def _operations(store: Store) -> Iterator[VolumeOperation]:
+    for _, item in store.range(VOLUME_OPERATIONS, prefix_end(VOLUME_OPERATIONS)):
+        yield VolumeOperation.load(item.value)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
 
-from actors.operator.verbs.app import AppStatus, BackupReach, ServiceRow
+from actors.operator.verbs.app import AppStatus, BackupReach, ServiceRow, StandbyCopy
 from actors.operator.verbs.rows import UnitRow
 from fleet.figures.values import RequestFigures
 
@@ -29,6 +29,8 @@ def head_lines(status: AppStatus) -> Iterator[str]:
             yield show.cell(f"Release {release.release} of {show.stamp(release.ended or release.began)}{commit}")
     if status.backups is not None:
         yield show.cell(f"Backups: {_backups_in_words(status.app, status.backups)}")
+    for copy in status.standby_copies:
+        yield show.cell(f"Copy on the standby {copy.machine}: {_copy_in_words(copy)}")
     if status.requests is not None or status.request_notices:
         yield f"Requests in 15 min: {_describe(status.requests)}"
     yield from (f"  {show.cell(notice)}" for notice in status.request_notices)
@@ -42,6 +44,13 @@ def _backups_in_words(name: str, backups: BackupReach) -> str:
     age = backups.newest_safe_age
     newest = "none is safe" if age is None else f"the newest safe one is {show.age(age)} old"
     return f"{newest}; they reach back {show.age(backups.oldest_age)} ({backups.count} in all)"
+
+
+def _copy_in_words(copy: StandbyCopy) -> str:
+    state = "none" if copy.age is None else f"{show.age(copy.age)} old"
+    if copy.reason:
+        return f"{state} ({copy.reason})"
+    return state if copy.is_up_to_date else f"{state} (it is fetching the newest backup)"
 
 
 def _describe(requests: RequestFigures | None) -> str:

@@ -12,6 +12,8 @@ from .sources import Lack, Source
 
 #: :class:`CopyReport` by the id of the standby.
 COPY_REPORTS = b"/_argosy/warm-copies/"
+#: The first version that keeps copies. Earlier ones ignore the reports, but a standby that rolls back leaves its own.
+SINCE = "0.12.0"
 #: The most rows of a report, and the most characters of a reason.
 ROWS_MAX = 1000
 REASON_CHARS_MAX = 400
@@ -45,7 +47,7 @@ def readiness_of(sources: Sequence[Source], failure: str, since: float) -> Readi
     """Summarize the sources of a group after an attempt, which has ended with ``failure`` unless that is empty."""
     saved = [source for source in sources if source.lack not in UNSAVED]
     data_time = min((source.copy.data_time if source.copy is not None else 0.0 for source in saved), default=0.0)
-    failure = failure or next((source.reason for source in saved if source.lack is not None), "")
+    failure = failure or next((source.reason for source in saved if source.reason), "")
     unsaved = (f"{one.volume}: {one.reason}" for one in sources if one.lack in UNSAVED and not one.may_start_empty)
     warnings = (f"{source.volume}: {source.warning}" for source in saved if source.warning)
     reason = failure or next(unsaved, "") or next(warnings, "")

@@ -73,6 +73,10 @@ class Group(NamedTuple):
         """The addresses that may have its backups."""
         return sorted({self.repository, *(holding.repository for holding in self.holdings)} - {""})
 
+    def has_volumes_on(self, machine: str) -> bool:
+        """Return whether a machine has any of the volumes."""
+        return any(holding.machine == machine for holding in self.holdings)
+
     def has_news(self, earlier: Group) -> bool:
         """Return whether the copies may have to change. A backup that merely begins is no news."""
         is_alike = self.holdings == earlier.holdings and self.repository == earlier.repository
@@ -145,8 +149,8 @@ def _completed(
     if holding.exclusion:
         return replace(source, lack=Lack.NO_BACKUP, reason=holding.exclusion)
     addresses = [address for address in (group.repository, holding.repository) if address]
-    errors = {address: error for address in addresses if isinstance(error := listings[address], str)}
-    unreadable = "; ".join(_about_unreadable(address, error) for address, error in errors.items())
+    errors = {address: error for address in addresses if (error := _doubt(address, listings, group))}
+    unreadable = "; ".join(errors.values())
     part = chosen.parts[volume] if chosen is not None else None
     if errors and (part is None or (source.copy is not None and source.copy.data_time > part.time)):
         return replace(source, repository=next(iter(errors)), lack=Lack.UNREADABLE, reason=unreadable)
@@ -161,16 +165,24 @@ def _completed(
             return replace(source, lack=Lack.UNREADABLE, reason=reason)
         reason = f"{without_password(source.repository)} has no usable backup of it from this cluster"
         return replace(source, lack=Lack.NO_BACKUP, reason=reason if addresses else "no backups of it are set up")
-    warnings = [backups.warning(replace(part, id=chosen.id)), _about_newer(volume, part, candidates, group), unreadable]
+    warnings = [backups.warning(replace(part, id=chosen.id)), _about_newer(volume, part, candidates), unreadable]
     newest = WarmCopy(volume, part.id, chosen.id, part.time)
     if source.copy is not None and source.copy.snapshot == part.id:
         newest = replace(newest, size=source.copy.size)
-    return replace(source, repository=chosen.repository, newest=newest, warning="; ".join(filter(None, warnings)))
+    warning = "; ".join(filter(None, warnings))
+    return replace(source, repository=chosen.repository, newest=newest, reason=unreadable, warning=warning)
 
 
-def _about_unreadable(address: str, error: str) -> str:
+def _doubt(address: str, listings: Listings, group: Group) -> str:
+    """Say why the standby may not see all backups at an address. A directory may be another one on each machine."""
     share = " (a directory must be a share that both servers mount)" if address.startswith(("/", "local:")) else ""
-    return f"the standby cannot read {without_password(address)}{share}: {error}"
+    if isinstance(listing := listings[address], str):
+        return f"the standby cannot read {without_password(address)}{share}: {listing}"
+    series = catalog.series_of(group.application)
+    seen = max((one.time for one in _from_here(listings, address) if one.series == series), default=0.0)
+    if address == group.repository and seen < group.recorded_time:
+        return f"the standby does not find the newest backup in {without_password(address)}{share}"
+    return ""
 
 
 def _newer_dump(snapshots: Sequence[Snapshot], volume: str, part: Snapshot | None) -> Snapshot | None:
@@ -191,7 +203,7 @@ def _has_outlived_backups(copy: WarmCopy, group: Group, snapshots: Sequence[Snap
     return is_gone and any(backup.is_complete and copy.volume not in backup.volumes for backup in later)
 
 
-def _about_newer(volume: str, part: Snapshot, candidates: list[_Backup], group: Group) -> str:
+def _about_newer(volume: str, part: Snapshot, candidates: list[_Backup]) -> str:
     """Say why the data is older than the user may expect."""
     latest = max(candidates, key=lambda backup: backup.time)
     if (newer := latest.parts[volume]).time > part.time:
@@ -199,8 +211,6 @@ def _about_newer(volume: str, part: Snapshot, candidates: list[_Backup], group: 
         why = f"is unsafe ({flaw})" if flaw else "lacks the application's other volumes"
         command = f"argosy volume restore {volume} --snapshot {newer.id[:8]}"
         return f"the newer backup {latest.id[:8]} {why}; '{command}' restores it"
-    if latest.time < group.recorded_time:
-        return "the cluster has recorded a newer backup of the application, in which the standby does not find it"
     return ""
 
 

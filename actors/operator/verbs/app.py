@@ -299,6 +299,15 @@ class BackupReach(Struct, frozen=True):
     oldest_age: float | None = None
 
 
+class StandbyCopy(Struct, frozen=True):
+    """What the standby of an only voter has of an application's volumes on that voter."""
+
+    machine: str
+    age: float | None  # the seconds since its data was backed up; None unless the standby runs and has a copy
+    is_up_to_date: bool  # It is of the newest backup.
+    reason: str  # why it is missing, outdated or incomplete
+
+
 class AppStatus(AppRow):
     """An application with its files, its units and its releases; ``token`` changes when its progress does."""
 
@@ -321,6 +330,7 @@ class AppStatus(AppRow):
     requests: RequestFigures | None = None  # of the last 15 minutes; only on request, and if an ingress has told
     request_notices: list[str] = []  # why they may be incomplete
     backups: BackupReach | None = None  # None unless backups are set up
+    standby_copies: list[StandbyCopy] = []
 
 
 class ServiceChange(Struct, frozen=True):

@@ -11,9 +11,10 @@ from fleet.troubles.trouble import Kind, Subject
 from kernel.errors import ArgosyError
 
 from ..._state._backup_histories import history_of
+from ..._state.standby_copies import reported_copies
 from ...arguments import Arguments
 from ...call import Call
-from ...verbs.app import AppRow, AppStatus, BackupReach, ListArguments, StatusArguments
+from ...verbs.app import AppRow, AppStatus, BackupReach, ListArguments, StandbyCopy, StatusArguments
 from ...verbs.trouble import LIMIT_MAX, TroublesArguments
 from ..app import apps
 from ..machine import _name
@@ -39,6 +40,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         with suppress(ArgosyError):  # The rest of the status is useful even if this host cannot read its store.
             status.cluster = (await _name.show(call, Arguments())).name
             status.backups = await _backup_reach(call, args.name)
+            status.standby_copies = [] if status.clone_of else await _standby_copies(call, args.name)
             if args.requests and status.sites:
                 status.requests = await recent_requests(call, args.name, status.request_notices)
     if args.findings and not status.clone_of and not call.fleet.is_outdated:
@@ -55,11 +57,19 @@ async def _backup_reach(call: Call, name: str) -> BackupReach | None:
     history = await history_of(call, name)
     if history is None:
         return BackupReach()
+    return BackupReach(history.count, _age(call, history.newest_safe), _age(call, history.oldest))
 
-    def age(moment: float) -> float | None:
-        return round(max(0.0, call.wall() - moment), 3) if moment else None
 
-    return BackupReach(history.count, age(history.newest_safe), age(history.oldest))
+async def _standby_copies(call: Call, name: str) -> list[StandbyCopy]:
+    return [
+        StandbyCopy(standby, _age(call, row.data_time), bool(row.data_time and not row.behind_since), row.reason)
+        for standby, _, application, row in await reported_copies(call)
+        if application == name
+    ]
+
+
+def _age(call: Call, moment: float) -> float | None:
+    return round(max(0.0, call.wall() - moment), 3) if moment else None
 
 
 async def _note_routes(call: Call, rows: Sequence[AppRow]) -> None:

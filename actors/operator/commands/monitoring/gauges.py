@@ -21,6 +21,7 @@ from fleet.storage.volumes import REPLICATED, USAGE, ReplicatedVolume, VolumeUsa
 from ....pace import Pace
 from ..._state.app_records import contents, rehearsals_of
 from ..._state.ingress import Steering, holdings
+from ..._state.standby_copies import reported_copies
 from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
@@ -55,6 +56,9 @@ async def collect(call: Call, args: Arguments) -> list[Gauge]:
     for key, item in await call.read(lambda store: store.range(ROUTES, prefix_end(ROUTES)), linearizable=False):
         found.append(_of_route(name_in(ROUTES, key), RouteRecord.load(item.value)))
         await pace.count()
+    for standby, _, app, copy in await reported_copies(call):
+        if app and not _is_clone(fleet, app):
+            found.append(Gauge("argosy_app_standby_copy_timestamp_seconds", copy.data_time, (app, standby)))
     found.append(Gauge("argosy_cluster_backup_timestamp_seconds", _last_backup(fleet, WHOLE_CLUSTER)))
     found.append(Gauge("argosy_machines_stalled", len(fleet.items(STALLS))))
     return found + await _of_floating_address(call)
