@@ -165,8 +165,11 @@ class Control(StoreClient):
             raise ReplicaError(NO_LEADER, "this host is still reading its copy of the store; try again")
         try:
             return who(access.granted_in(replica.store), now)
-        except access.UnknownCaller:
-            return await Call(self, self.host, self.fleet).read(lambda store: who(access.granted_in(store), now))
+        except access.UnknownCaller as refusal:
+            try:
+                return await Call(self, self.host, self.fleet).read(lambda store: who(access.granted_in(store), now))
+            except ReplicaError as error:
+                raise ReplicaError(error.code, f"{refusal}; the cluster cannot confirm that: {error}") from None
 
     # -- commands ---------------------------------------------------------------------------
 

@@ -62,12 +62,13 @@ def _more_commands() -> list[click.Command]:
     from .backups.cluster import cluster_backup, cluster_backups
     from .backups.rebuild import cluster_rebuild
     from .join import cluster_add, cluster_token, cluster_user_data
-    from .recovery import cluster_recover, snapshot
+    from .recovery import cluster_recover, cluster_takeover, snapshot
     from .settings import cluster_apply, cluster_export
     from .upgrade import cluster_upgrade
 
     backups = [cluster_backup, cluster_backups, cluster_rebuild, cluster_export, cluster_apply]
-    return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, snapshot, cluster_recover, *backups]
+    recoveries = [snapshot, cluster_takeover, cluster_recover]
+    return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, *recoveries, *backups]
 
 
 @click.group(cls=LazyGroup, load=_more_commands)

@@ -1,4 +1,4 @@
-"""Commands for disaster recovery: snapshots of the store, and a restart from one surviving host."""
+"""Commands for disaster recovery: snapshots of the store, a standby's takeover, and a restart from one survivor."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, ClientSession, die
 from ..usage.help import Group
-from .options import answers, pass_session
+from .options import answers, as_json_option, pass_session
 
 
 @click.group("snapshot", cls=Group)
@@ -154,6 +154,45 @@ def snapshot_restore(
     return Answer(asdict(restored), *lines)
 
 
+@click.command("takeover")
+@click.option(
+    "--old-machines-are-off",
+    is_flag=True,
+    help="Confirm that the first server is off, and stays off until you add it again.",
+)
+@click.option(
+    "--survivors",
+    type=click.Choice(["keep", "restore"]),
+    help="For an application that has lost only some of its volumes: keep the newer data of the others, or restore "
+    "them to the same backup.",
+)
+@click.option("--use-copies", is_flag=True, help="Use the standby's copies as they are if a repository cannot be read.")
+@click.option("--dry-run", is_flag=True, help="Show what a takeover would lose, and change nothing.")
+@as_json_option
+@pass_session
+def cluster_takeover(
+    session: ClientSession,
+    old_machines_are_off: bool,
+    survivors: str | None,
+    use_copies: bool,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Let the standby take over from a first server that has failed.
+
+    The command shows what will be lost, and asks for confirmation. The standby then becomes the only voter, restores
+    the lost volumes, and starts the applications. The command is refused while the first server's host answers.
+
+    It exits with 0 when all applications run. Repeat it after an interruption, or to retry those that do not.
+    """
+    from fleet.standby.takeover import Choices, Survivors
+
+    from ..takeover.steps import take_over
+
+    choices = Choices(Survivors(survivors) if survivors else None, use_copies)
+    take_over(session, choices, old_machines_are_off, dry_run, as_json).print(as_json)
+
+
 @click.command("recover")
 @click.option("--data-dir", required=True, help="The data directory of a surviving host, which must be stopped.")
 @click.option("--confirm", required=True, help="The name of that host, as a confirmation.")
@@ -178,7 +217,8 @@ def cluster_recover(
     The command is refused while a majority of the voters is reachable. The host's containers keep running. Writes that
     only the lost hosts had are lost, and all other machines must join again as new ones.
 
-    You can repeat the command after an interruption, or to add an option.
+    You can repeat the command after an interruption, or to add an option. For the second of two servers, use
+    'argosy cluster takeover' instead.
     """
     from host.membership import HostError
     from host.recovery.survivor import surviving_host

@@ -1,0 +1,1 @@
+"""``argosy cluster takeover``: finding the standby, the dialogue before the order, and the progress after it."""
