@@ -54,7 +54,7 @@ def folder(tmp_path: Path, first: socket.socket) -> Path:
 
 def order(age: float = 0.0) -> Order:
     now = time.time() - age
-    entry = AuditEntry(now, "sam", "certificate", "", "m2", "cluster.takeover", "from m1")
+    entry = AuditEntry(now, "sam", "certificate", "", "m2", "standby.takeover", "from m1")
     return Order("old", "m2", ordered(Plan("m2", "m1", ""), "sam", now), AUDIT_KEY, entry)
 
 

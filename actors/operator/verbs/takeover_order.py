@@ -27,6 +27,6 @@ class Standing(Struct, frozen=True):
 
 
 #: Neither needs a quorum.
-STANDING = Verb("cluster.standing", Arguments).answering(Standing)
+STANDING = Verb("standby.standing", Arguments).answering(Standing)
 #: The answer has the names of the other machines whose hosts answer this one.
-PROBE = Verb("cluster.probe-others", Arguments).answering(list[str])
+PROBE = Verb("standby.probe", Arguments).answering(list[str])
