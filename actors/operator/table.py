@@ -36,6 +36,7 @@ from .commands.backup import (
     rebuilds,
     release_backups,
     repository_listings,
+    takeover_orders,
     takeovers,
     volume_backups,
 )
@@ -165,6 +166,7 @@ from .verbs import settings as settings_verbs
 from .verbs import standby as standby_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
+from .verbs import takeover_order as order_verbs
 from .verbs import trouble as trouble_verbs
 from .verbs._exposure import EXPOSURE
 
@@ -348,6 +350,9 @@ _ROWS = (
     _define(EXPOSURE, ADMINISTER, _exposure.show, is_logged=False),
     _define(machine.REMOVE, ADMINISTER, machines.remove),
     _define(standby_verbs.TAKEOVER_PLAN, ADMINISTER, takeovers.show_plan, is_logged=False),
+    _define(order_verbs.STANDING, ADMINISTER, takeover_orders.show_standing, is_logged=False),
+    _define(order_verbs.PROBE, ADMINISTER, takeover_orders.probe, is_logged=False),
+    _define(standby_verbs.TAKEOVER, ADMINISTER, takeover_orders.take_over),
     _define(standby_verbs.TAKEOVER_STATUS, ADMINISTER, takeovers.show, is_logged=False),
     _define(standby_verbs.TAKEOVER_RETRY, ADMINISTER, takeovers.retry),
     _define(retirement_verbs.PLAN, ADMINISTER, retirement_planning.plan, is_logged=False),

@@ -171,6 +171,7 @@ VERBS = {
         unit.start unit.stop volume.cancel volume.delete volume.delete-snapshot
         volume.forget volume.import volume.import-piece volume.init-repository volume.repair
         volume.restore volume.start-move app.evict-preview app.open-preview app.remove-preview
+        standby.retry-takeover standby.takeover
     """,
     "a step of a backup, a restore, a clone or a rebuild": """
         app.backup-keep-images app.backup-make-room
@@ -189,7 +190,7 @@ VERBS = {
         cluster.snapshot file.compare file.written image.layers image.resolve image.show image.unused image.volumes
         file.live-tree machine.exposure machine.plan-retirement machine.volatile-paths
         ingress.test.plan kv.browse kv.get kv.ls kv.watch release.missing secret.list secret.plan-version
-        secret.users unit.newer-settings
+        secret.users unit.newer-settings standby.plan-takeover standby.probe standby.standing standby.takeover-status
         volume.backups volume.open-dump volume.open-files volume.path volume.plan-restore volume.read-dump
     """,
 }
