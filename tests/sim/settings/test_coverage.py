@@ -59,7 +59,7 @@ KEYS = {
         alive audit done endpoints last-file-offer last-volume-operation machines moves past-clones past-stalls place
         reacted recovery-key-saved refusals removed stalls state timers updates volume-reclaimed
         routes last-claim serving confirmations peers reach subnets members tests notices reported waiting failure clients usage
-        config-further sites repositories unreached backup-images
+        config-further sites repositories unreached backup-images late-writes takeover warm-copies
         services addresses aliases doubts testimonies snapshots status lineage image-holders app-failure-logs pauses
     """,
 }
