@@ -95,6 +95,7 @@ from .storage import (
     restores,
     rounds,
     service,
+    takeovers,
     visitors,
 )
 from .table import Row
@@ -143,7 +144,7 @@ WORKS: dict[str, Work] = {
     "backup-sqlite": backups.sqlite,
     "backup-uploads": uploads.uploads,
     "backup-turns": upload_turns.upload_turns,
-    "backup-takeover": recoveries.first_of_two,
+    "backup-takeover": takeovers.first_of_two,
     "rehearsal-updates": rehearsals.updates,
     "rehearsal-comparisons": comparisons.updates,
     "rehearsal-drills": rehearsals.drills,

@@ -58,10 +58,10 @@ class Servers(Site):
 
 
 @contextmanager
-def servers(folder: Path, count: int) -> Iterator[Servers]:
+def servers(folder: Path, count: int, kind: type[Servers] = Servers) -> Iterator[Servers]:
     """Machines with Docker, on which no host runs yet."""
     folder.mkdir()
-    site = Servers(folder, count, ENGINE)
+    site = kind(folder, count, ENGINE)
     try:
         site.open()
         yield site

@@ -1,19 +1,16 @@
-"""Two servers with the guestbook, and the guide for the loss of the first.  The benchmark uses them too."""
+"""Two servers with the guestbook, and a takeover by hand."""
 
 from __future__ import annotations
 
 import re
-import shlex
 from pathlib import Path
 
 from ...manual import ROOT
 from ...waiting import wait_until
 from ..apps.project import RELEASE_S, Project
 from ..cluster import argosy_command
-from .guestbook import GUIDE, NEVER, Guestbook, Servers
+from .guestbook import NEVER, Guestbook, Servers
 
-SECTION = "The first of two servers"
-COMMANDS_MAX = 6
 #: What ``cluster recover`` says before it changes anything.
 BACKUP_AGE = re.compile(r"latest backup of application guestbook: .* \((.+) ago\)")
 
@@ -41,29 +38,14 @@ def final_status() -> int:
     return int(status)
 
 
-def guide_commands() -> list[str]:
-    """Return the commands that the guide runs on the second server."""
-    text = GUIDE.read_text().partition(f"## {SECTION}\n")[2].partition("\n## ")[0]
-    return re.findall(r"^bravo# (.*)", text, re.M)
-
-
-def follow_guide(book: Guestbook) -> str:
-    """Run the section's commands on h2, and return all that they print."""
+def by_hand(book: Guestbook) -> str:
+    """Take over on h2 with ``cluster recover``, and return all that the commands print."""
     site = book.site
-    own = {"bravo": "h2", "/var/lib/argosy": str(site.folder / "h2")}
     site.asked = 2
-    output = ""
-    for command in guide_commands():
-        words = [own.get(word, word) for word in shlex.split(command)[1:]]
-        if command == "systemctl stop argosy":
-            site.stop_host(2)
-        elif command == "systemctl start argosy":
-            site.start(2)
-            wait_until("the host", lambda: site.ready() == ["h2"])
-        elif "--data-dir" in words:
-            done = site[2].run("sh", "-c", '"$@" </dev/null 2>&1', "-", argosy_command(), *words, seconds=RELEASE_S)
-            assert done.returncode == 0, done.stdout
-            output += done.stdout
-        else:
-            output += book.argosy(*words)
-    return output
+    site.stop_host(2)
+    words = ("cluster", "recover", f"--data-dir={site.folder}/h2", "--confirm=h2", "--old-machines-are-off")
+    done = site[2].run(argosy_command(), *words, seconds=RELEASE_S)
+    assert done.returncode == 0, done.stderr
+    site.start(2)
+    wait_until("the host", lambda: site.ready() == ["h2"])
+    return done.stderr + done.stdout + book.argosy("--endpoint", site.address(2), "app", "restore", "guestbook")

@@ -1,4 +1,4 @@
-"""The guide for the loss of the first of two servers.  Each test continues where the last has ended."""
+"""The first of two servers steps aside after a recovery.  Each test continues where the last has ended."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ..apps.project import RELEASE_S
 from ..cluster import argosy_command
 from ..network.site import missing
 from .guestbook import Guestbook, servers
-from .takeover import BACKUP_AGE, COMMANDS_MAX, final_status, follow_guide, guide_commands, install_on_pair
+from .takeover import BACKUP_AGE, by_hand, final_status, install_on_pair
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
 
@@ -58,13 +58,12 @@ def test_it_refuses_to_take_over_while_the_first_answers(book: Guestbook) -> Non
     site.asked = 1
 
 
-def test_the_guide_loses_only_what_came_after_the_backup(book: Guestbook) -> None:
+def test_a_takeover_by_hand_loses_only_what_came_after_the_backup(book: Guestbook) -> None:
     site = book.site
     saved = set(book.acknowledged)
     book.write()
     site.network.cut(site[1].name)  # It keeps running, which the next test needs.
-    output = follow_guide(book)
-    assert 0 < len(guide_commands()) <= COMMANDS_MAX
+    output = by_hand(book)
     assert BACKUP_AGE.search(output), output
     assert book.lost() == book.acknowledged - saved
     book.acknowledged = saved
