@@ -54,7 +54,7 @@ def first_of_two(lab: Lab) -> list[Row]:
     fetched = ours.fetched_bytes / ours.added_bytes
     return [
         Row(
-            f"a standby takes over PostgreSQL (scale {scale}) and {files:,} uploads ({files * UPLOAD_BYTES / 1e9:g} GB)",
+            f"a takeover of PostgreSQL (scale {scale}) and {files:,} uploads ({files * UPLOAD_BYTES / 1e9:g} GB)",
             f"the site answers after {ours.seconds:.0f} s",
             f"{version_of(previous)}: {theirs.seconds:.0f} s",
             f"{ratio:.2f}",
