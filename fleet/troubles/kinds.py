@@ -59,7 +59,7 @@ KINDS = {
     Kind.NO_QUORUM: Row(
         Check.QUORUM,
         ("lost quorum in", "lost quorums"),
-        "A voter has had no leader for 4 s.",
+        "A voter or a standby has had no leader for 4 s.",
         exemption="Nothing can be stored or sent without a quorum. The heartbeat stops instead, and "
         "the alert rule `ArgosyNoLeader` fires.",
     ),

@@ -146,5 +146,5 @@ def test_a_verb_declares_the_type_that_its_handler_returns() -> None:
 def test_json_has_exactly_the_keys_that_the_host_has_sent() -> None:
     row = {"id": "1", "name": "m1", "address": "m1:7001", "metadata": {}, "state": "ready", "of_a_newer_host": 1}
     with open_shell() as shell:
-        shell.relay = lambda verb, args: [row]
+        shell.relay = lambda verb, args: [row] if verb == "machine.list" else shell.ask(verb, args)
         assert msgspec.json.decode(shell.ok("machine", "list", "--json")) == [row]

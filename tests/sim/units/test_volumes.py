@@ -65,7 +65,7 @@ def test_forgetting_a_volume_lets_its_unit_start_elsewhere(world: World) -> None
     stage.fleet.do("unit.start", units=["db"])
     home = stage.where("db")
     [row] = stage.fleet.do("volume.list")
-    assert row.pop("operation") == ""
+    assert (row.pop("operation"), row.pop("last_seen_s")) == ("", 0)
     assert [row.pop(key) for key in ("kind", "size", "used", "copy")] == ["local", None, None, None]
     assert row == {"volume": VOLUME, "machine": home, "state": "ready", "moving_to": "", "units": ["db.service"]}
     assert "db.service uses it on m" in stage.refusal("volume.forget", volume=VOLUME)
