@@ -4,7 +4,7 @@ A copy's directory has these entries.  One write of the index finishes the draft
 
     draft/files         the next version; its unchanged files are hard links to those of the finished one
     VERSION/files       the finished version, which the index names
-    VERSION/metadata    see ``_file_metadata.py``
+    VERSION/manifest    see ``_manifest.py``
 
 The host and the processes of backups both use this module.  It raises ``OSError``.
 """

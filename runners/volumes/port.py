@@ -319,6 +319,12 @@ class MachineVolumes:
             if staging.is_complete:
                 return
             backup = backups.choose(self.snapshots(repository), volume, snapshot)
+            if self.warm_copies and any(copy.snapshot == backup.id for copy in self.warm_copies.finished()):
+                try:
+                    self._adopt(volume, backup.id, staging, fetch)
+                    return
+                except VolumeError:  # restic repairs what is damaged.
+                    fetch.check()
             part = staging.begin(uuid4().hex)
             with staging.entry(part) as folder:
                 target = f"{path_of(staging.folder)}/{part}"
@@ -333,19 +339,26 @@ class MachineVolumes:
             staging.seal(part)
 
     def adopt(self, volume: str, operation: str, snapshot: str) -> None:
+        with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
+            if not staging.is_complete:
+                self._adopt(volume, snapshot, staging, fetch)
+
+    def _adopt(self, volume: str, snapshot: str, staging: Staging, fetch: _Fetch) -> None:
         if self.warm_copies is None:
             raise VolumeError("this host keeps no copies of volumes")
-        with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
-            if staging.is_complete:
-                return
-            fetch.is_sealing = True
-            part = staging.begin(uuid4().hex)
-            with staging.entry(part) as folder:
-                copy = self.warm_copies.adopt(volume, snapshot, staging, folder, fetch.check)
-                _set_root(folder, copy.root, staging)
-                if copy.attributes is not None:
-                    set_attributes(folder, copy.attributes)
-            staging.seal(part)
+
+        def check() -> None:
+            fetch.effort += 1  # No program does the reading.
+            fetch.check()
+
+        part = staging.begin(uuid4().hex)
+        with staging.entry(part) as folder:
+            copy = self.warm_copies.adopt(volume, snapshot, staging, folder, check)
+            _set_root(folder, copy.root, staging)
+            if copy.attributes is not None:
+                set_attributes(folder, copy.attributes)
+        fetch.is_sealing = True
+        staging.seal(part)
 
     def make_room(self, volume: str, size: int) -> bool:
         if self.warm_copies is None or not self.warm_copies.begun():

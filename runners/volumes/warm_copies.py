@@ -23,13 +23,13 @@ from ..containers.engine import EngineUnavailable, Refused
 from ..images.space import space_of
 from ..restic import layout, reuse
 from ..restic.process import Check, Restic, throttled
-from . import _file_metadata, restic
+from . import _manifest, restic
 from .copy_shelf import CACHE_BYTES_MAX, DRAFT, FILES, Shelf, Shelved, delete, spare_bytes
 from .duplicates import copy_folder
 from .paths import VolumeLocator, is_on_same_mount, path_of, size_of
 from .staging import Staging
 
-_METADATA = "metadata"
+_MANIFEST = "manifest"
 
 
 class MachineWarmCopies(WarmCopies):
@@ -147,7 +147,8 @@ class MachineWarmCopies(WarmCopies):
         saved = layout.of_snapshot(backup)
         with _opened(draft / FILES) as files:
             restic.refresh(reader, backup.id, files, saved, check, require_room)
-            _file_metadata.save(files, draft / _METADATA, check)
+            earlier = entry.files.with_name(_MANIFEST) if entry.copy is not None else None
+            _manifest.save(files, draft / _MANIFEST, earlier, check)
             copy = replace(copy, size=size_of(files))
         return Shelved(entry.folder, copy, uuid4().hex, backup.root, saved.attributes if saved is not None else None)
 
@@ -173,13 +174,16 @@ class MachineWarmCopies(WarmCopies):
         return self.shelf.cache
 
     def adopt(self, volume: str, snapshot: str, staging: Staging, folder: int, check: Check) -> Shelved:
-        """Fill an empty directory with the finished copy of a snapshot, and return its entry."""
+        """Fill an empty directory with the finished copy of a snapshot, verify it, and return its entry."""
         with self._lent(volume, staging) as entry:
             if entry is None or entry.copy is None or entry.copy.snapshot != snapshot:
                 raise VolumeError(f"this machine has no finished copy of backup {snapshot[:8]} of volume {volume}")
             _link(entry, folder, check)
-            _file_metadata.apply(folder, entry.files.with_name(_METADATA), throttled(check))
-            return entry
+        try:
+            _manifest.apply(folder, entry.files.with_name(_MANIFEST), throttled(check))
+        except _manifest.Mismatch as error:
+            raise VolumeError(f"the copy of volume {volume} in {entry.files} is damaged: {error}") from None
+        return entry
 
     @contextmanager
     def _lent(self, volume: str, staging: Staging) -> Iterator[Shelved | None]:

@@ -17,7 +17,7 @@ from kernel.ports import NoRoomForCopy, Room, VolumeError
 from runners.backup.scratch import Scratch
 from runners.containers.engine import Engine
 from runners.restic import reuse
-from runners.volumes import _file_metadata, restic, warm_copies
+from runners.volumes import _manifest, restic, warm_copies
 from runners.volumes.attributes import attributes_of
 from runners.volumes.paths import VolumeLocator
 from tests.restic import OLDEST, wrapper_folder
@@ -121,7 +121,7 @@ def test_a_volume_from_a_copy_equals_a_full_restore(standby: Standby, tmp_path: 
     assert described(outside) == before
 
 
-def test_only_what_has_changed_is_fetched(standby: Standby) -> None:
+def test_only_what_has_changed_is_fetched(standby: Standby, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first backup's data is gone from the repository, except for what the copy cannot have."""
     data = standby.source(A)
     for name in ("rows", "log-1", "upload"):
@@ -135,6 +135,7 @@ def test_only_what_has_changed_is_fetched(standby: Standby) -> None:
     for pack in old_packs:
         pack.unlink()
     standby.update(second)
+    monkeypatch.delattr(restic, "restore")  # A current copy is verified without it.
     assert described(standby.restore(second)) == described(data)
 
 
@@ -145,10 +146,14 @@ def test_a_damaged_copy_is_repaired_by_a_fetch_and_refused_without_one(standby: 
     standby.update(backup := standby.back_up(A))
     files = standby.copies.shelf.read()[A].files
     overwrite(files / "rows", 5 * MIB)
-    (files / "lost").unlink()
-    os.truncate(files / "cut", 1)
-    with pytest.raises(VolumeError, match=r"the copy is damaged: '/(lost|cut)'"):
+    with pytest.raises(VolumeError, match="is damaged: '/rows' has changed"):
         standby.restore(backup, adopts=True)
+    (files / "rows").rename(files.parent / "rows")
+    with pytest.raises(VolumeError, match="is damaged: '/rows' is missing"):
+        standby.restore(backup, adopts=True)
+    (files.parent / "rows").rename(files / "rows")
+    (files / "lost").rename(files / "stray")
+    os.truncate(files / "cut", 1)
     assert described(standby.restore(backup)) == described(data)
 
 
@@ -182,7 +187,7 @@ class Killed(BaseException):
 
 @pytest.mark.thorough("four variants of the test of an unreadable backup")
 @pytest.mark.parametrize(
-    ("module", "step"), [(reuse, "_detach"), (_file_metadata, "save"), (warm_copies.Shelf, "write"), (None, "tidy")]
+    ("module", "step"), [(reuse, "_detach"), (_manifest, "save"), (warm_copies.Shelf, "write"), (None, "tidy")]
 )
 def test_a_killed_update_leaves_one_whole_version(standby: Standby, tmp_path: Path, module: object, step: str) -> None:
     fill(data := standby.source(A), tmp_path)
@@ -219,7 +224,7 @@ def test_an_interrupted_first_copy_resumes(standby: Standby, monkeypatch: pytest
     (standby.source(A) / "rows").write_bytes(os.urandom(MIB))
     backup = standby.back_up(A)
     with monkeypatch.context() as patch, pytest.raises(Killed):
-        patch.setattr(_file_metadata, "save", lambda *_: (_ for _ in ()).throw(Killed))
+        patch.setattr(_manifest, "save", lambda *_: (_ for _ in ()).throw(Killed))
         standby.update(backup)
     assert (standby.copies.finished(), standby.copies.begun()) == ([], [A])
     max(standby.packs(), key=os.path.getsize).unlink()
