@@ -66,7 +66,7 @@ RESTIC = Program(
     first="0.14",
     beyond="",
     tested="0.14 and 0.18",
-    otherwise="it cannot open compressed repositories, and the cluster creates new ones without compression; "
+    otherwise="the cluster creates repositories without compression, so that this restic can read them too; "
     "install a later one as /usr/local/bin/restic",
 )
 E2FSPROGS = Program(
@@ -78,6 +78,8 @@ E2FSPROGS = Program(
     tested="1.46 and 1.47",
     otherwise="it cannot create or repair their file systems; install a later one",
 )
+#: Where the package has its own restic, which hosts prefer, below Python's prefix.
+OWN_RESTIC = "bin/restic"
 PROGRAMS = (DOCKER, HAPROXY, LEGO, RESTIC, E2FSPROGS)
 
 

@@ -19,8 +19,12 @@ from pathlib import Path
 from .deb import PackageError
 from .runtime import PYTHON
 
-#: Seconds for the download of a conda package.
+#: Seconds for the download of a package.
 _DOWNLOAD_S = 900
+#: Seconds for which Debian's servers may send nothing.
+_SILENCE_S = 60
+#: Debian's mirror, and the archive that keeps what a point release removes from it.
+_DEBIAN = ("https://deb.debian.org/debian", "https://snapshot.debian.org/archive/debian/{time}")
 
 
 def cache_folder() -> Path:
@@ -33,7 +37,7 @@ class Source:
     """A pinned file."""
 
     sha256: str
-    name: str  # a wheel's file, or CHANNEL/PLATFORM/FILE of a conda package
+    name: str  # a wheel's file, CHANNEL/PLATFORM/FILE of a conda package, or debian/TIME/PATH of a Debian package
 
     @property
     def path(self) -> Path:
@@ -65,7 +69,9 @@ def fetch(sources: Sequence[Source], report: Callable[[str], None]) -> None:
     if wheels := [one for one in missing if one.path.suffix == ".whl"]:
         _fetch_wheels(wheels)
     for source in missing:
-        if source not in wheels:
+        if source.path.suffix == ".deb":
+            _fetch_debian(source)
+        elif source not in wheels:
             _fetch_conda(source)
 
 
@@ -96,6 +102,25 @@ def _fetch_conda(source: Source) -> None:
     except Exception as error:  # rattler's errors have no common base
         raise _failure(source.name, str(error)) from None
     _accept(source, content)
+
+
+def _fetch_debian(source: Source) -> None:
+    from http.client import HTTPException
+    from urllib.request import urlopen
+
+    _, time, path = source.name.split("/", 2)
+    reasons = []
+    for archive in _DEBIAN:
+        url = f"{archive.format(time=time)}/{path}"
+        try:
+            with urlopen(url, timeout=_SILENCE_S) as answer:  # noqa: S310 - the schemes are fixed
+                content = answer.read()
+        except (OSError, HTTPException) as error:
+            reasons.append(f"{url}: {error}")
+        else:
+            _accept(source, content)
+            return
+    raise _failure(source.path.name, "; ".join(reasons))
 
 
 def _failure(what: str, why: str) -> PackageError:

@@ -95,7 +95,7 @@ def _with_unix_lines(name: str, file: File) -> File:
 
 
 def sources_of(program: Tree, architecture: str) -> list[downloads.Source]:
-    """The Python and the libraries that a program has pinned."""
+    """The programs and the libraries that a program has pinned."""
     return downloads.pinned(program[f"{_DEPLOY}/debian/sources.lock"].content.decode(), architecture)
 
 
@@ -107,8 +107,8 @@ def assemble(
     downloads.fetch(sources, report)
     report(f"assembling the package for {architecture}")
     home = runtime.ADDITIONS | runtime.installed(program) | {"build": File(f"{_digest(program)}\n".encode())}
-    for path in (source.path for source in sources):
-        home |= runtime.conda_files(path) if path.suffix == ".conda" else runtime.installed(runtime.wheel_files(path))
+    for source in sources:
+        home |= runtime.files_of(source.path)
     for name, function in _COMMANDS.items():
         script = f"#!{runtime.HOME}/bin/python3\nfrom argosy._commands import {function}\n\n{function}()\n"
         home[f"bin/{name}"] = File(script.encode(), 0o755)

@@ -1,4 +1,4 @@
-"""The content of ``/opt/argosy``: a Python from conda-forge's packages, wheels, and their byte code."""
+"""The content of ``/opt/argosy``: Python and restic from pinned packages, wheels, and their byte code."""
 
 from __future__ import annotations
 
@@ -12,15 +12,19 @@ import zipfile
 from dataclasses import replace
 from pathlib import Path
 
-from .deb import File, PackageError, Tree, unpack_tar
+from fleet.programs import OWN_RESTIC
+
+from .deb import File, PackageError, Tree, unpack, unpack_tar
 
 HOME = "/opt/argosy"
 #: The version of Python on every machine, and its mark in the names of byte code and compiled modules.
 PYTHON = "3.15"
 TAG = "cpython-315"
 SITE = f"lib/python{PYTHON}/site-packages"
-#: Of conda's packages, a host needs the interpreter, its modules and shared libraries.
-_NEEDED = re.compile(rf"bin/python{PYTHON}$|lib/python{PYTHON}/|lib/[^/]+\.so\.|lib/ossl-modules/|ssl/openssl\.cnf$")
+#: Of conda's packages, a host needs the interpreter, its modules, shared libraries and restic.
+_NEEDED = re.compile(
+    rf"bin/python{PYTHON}$|lib/python{PYTHON}/|lib/[^/]+\.so\.|lib/ossl-modules/|ssl/openssl\.cnf$|{OWN_RESTIC}$"
+)
 _UNUSED = re.compile(
     r"__pycache__|\.orig$|^lib/libpython"
     rf"|^lib/python{PYTHON}/(config-|ensurepip|idlelib|pydoc_data|site-packages|test/|tkinter|turtle)"
@@ -37,6 +41,15 @@ ADDITIONS: Tree = {
     "ssl/cert.pem": File(link="/etc/ssl/certs/ca-certificates.crt"),
     "ssl/certs": File(link="/etc/ssl/certs"),
 }
+
+
+def files_of(path: Path) -> Tree:
+    """What a host needs of a pinned file."""
+    if path.suffix == ".deb":  # restic, where conda-forge has none
+        files = unpack(path, "data")
+        licence = files["usr/share/doc/restic/copyright"]
+        return {OWN_RESTIC: files["usr/bin/restic"], f"share/licenses/{path.stem}/copyright": licence}
+    return conda_files(path) if path.suffix == ".conda" else installed(wheel_files(path))
 
 
 def conda_files(path: Path) -> Tree:

@@ -1,4 +1,4 @@
-"""Write ``sources.lock``: conda-forge's newest build of the machines' Python, and the wheels of ``constraints.txt``."""
+"""Write ``sources.lock``: the machines' newest Python and restic, and the wheels of ``constraints.txt``."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ import json
 import subprocess
 import sys
 import tempfile
+import time
 import tomllib
+from email import message_from_bytes
 from pathlib import Path
 
 from cli.provision.package import ARCHITECTURES, GLIBC_MINOR
@@ -17,6 +19,9 @@ ROOT = Path(__file__).resolve().parents[2]
 PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 #: Python, and the libraries of the modules that ``cli/provision/runtime.py`` keeps.
 CONDA = {"python", "bzip2", "libexpat", "libffi", "liblzma", "libmpdec", "libuuid", "libzlib", "openssl", "zstd"}
+RESTIC = "0.18"
+#: The release of Debian that has this restic for arm64, which conda-forge lacks.
+DEBIAN = "http://deb.debian.org/debian trixie main"
 #: Only the parts of plotly that are left out need it.
 UNUSED = {"narwhals"}
 #: Local folders of wheels are not available to others.
@@ -30,6 +35,23 @@ def python(architecture: str, scratch: str) -> set[tuple[str, str]]:
     found = [one for one in _solve(architecture, scratch, f"python={PYTHON}") if one["name"] in CONDA]
     found += [one for one in _solve(architecture, scratch, "libsqlite", "icu <0") if one["name"] == "libsqlite"]
     return {(f"conda-forge/{PLATFORMS[architecture]}/{Path(one['url']).name}", one["sha256"]) for one in found}
+
+
+def restic(architecture: str, scratch: str) -> set[tuple[str, str]]:
+    """The name and digest of its package.  conda-forge is preferred, because it never removes a file."""
+    if architecture == "amd64":
+        (one,) = (one for one in _solve(architecture, scratch, f"restic={RESTIC}") if one["name"] == "restic")
+        return {(f"conda-forge/{PLATFORMS[architecture]}/{Path(one['url']).name}", one["sha256"])}
+    Path(scratch, "lists/partial").mkdir(parents=True)
+    Path(scratch, "list").write_text(f"deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {DEBIAN}\n")
+    options = [f"-oDir::Etc::SourceList={scratch}/list", "-oDir::Etc::SourceParts=-", f"-oDir::Cache={scratch}"]
+    options += [f"-oDir::State::Lists={scratch}/lists", "-oDir::State::status=/dev/null", "-oAcquire::Languages=none"]
+    options += [f"-oAPT::Architecture={architecture}", f"-oAPT::Architectures={architecture}"]
+    subprocess.run(["apt-get", *options, "update", "--quiet=2", "--error-on=any"], check=True)
+    fields = message_from_bytes(subprocess.check_output(["apt-cache", *options, "show", "restic"]))
+    if not fields["Version"].startswith(f"{RESTIC}."):
+        sys.exit(f"{DEBIAN} has restic {fields['Version']}, not {RESTIC}")
+    return {(f"debian/{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}/{fields['Filename']}", fields["SHA256"])}
 
 
 def _solve(architecture: str, scratch: str, wanted: str, *pins: str) -> list[dict[str, str]]:
@@ -57,7 +79,7 @@ def wheels(architecture: str, scratch: str) -> set[tuple[str, str]]:
 def main() -> None:
     """Resolve both architectures."""
     with tempfile.TemporaryDirectory() as scratch:
-        pins = {name: python(name, scratch) | wheels(name, scratch) for name in ARCHITECTURES}
+        pins = {name: python(name, scratch) | restic(name, scratch) | wheels(name, scratch) for name in ARCHITECTURES}
     common = set.intersection(*pins.values())
     lines = ["# What the package contains besides Argosy: architecture, SHA-256, file.  `make lock` writes it."]
     for name, files in {"all": common, **{name: own - common for name, own in pins.items()}}.items():

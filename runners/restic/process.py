@@ -12,6 +12,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -26,6 +27,7 @@ import msgspec
 from fleet._url_passwords import scrubbed
 from fleet.backups.passwords import EXACT
 from fleet.backups.volume_backups import PASSWORD, READ_ONLY
+from fleet.programs import OWN_RESTIC
 from kernel.ports import VolumeError
 
 from . import _spellings, _temporary, cache, locks
@@ -355,7 +357,7 @@ class Restic:
 
     def _ask(self, prefix: list[str], *arguments: str) -> bytes | None:
         """The output of a command about locks; None if it fails."""
-        command = [*prefix, "restic", *self._options, *arguments]
+        command = [*prefix, program(), *self._options, *arguments]
         try:
             return subprocess.run(
                 command, env=self.environment, input=b"", capture_output=True, timeout=_UNLOCK_S, check=True
@@ -387,7 +389,7 @@ class Restic:
             with (
                 tempfile.TemporaryFile(dir=temporary) as errors,
                 subprocess.Popen(
-                    [*command, "restic", *self._options, *arguments],
+                    [*command, program(), *self._options, *arguments],
                     env={"TMPDIR": temporary, **self.environment} if temporary else self.environment,
                     cwd=folder,
                     stdin=stdin.fileno() if isinstance(stdin, socket.socket) else stdin,
@@ -422,11 +424,17 @@ def throttled(*checks: Check) -> Check:
     return check
 
 
+def program() -> str:
+    """The package's own restic, or else the name of the machine's.  A downgrade may remove the first at any time."""
+    own = Path(sys.prefix, OWN_RESTIC)
+    return str(own) if own.exists() else "restic"
+
+
 def require_restic() -> str:
     """The path of the program."""
-    if (program := shutil.which("restic")) is None:
+    if (path := shutil.which(program())) is None:
         raise VolumeError("restic is not installed (Debian: apt-get install restic)")
-    return program
+    return path
 
 
 def _send(source: Source, to: socket.socket) -> None:

@@ -26,7 +26,7 @@ from ..restic import cache, listing, reuse
 from ..restic import layout as layouts
 from ..restic._proxy import routed
 from ..restic.layout import Layout, SparseFile
-from ..restic.process import Check, Damaged, Restic, require_restic
+from ..restic.process import Check, Damaged, Restic, program, require_restic
 from ..restic.reads import NotInBackup, Reader
 from .paths import path_of, remove_entry
 
@@ -311,7 +311,7 @@ def bystander(repository: Repository, warm_cache: Path) -> Restic:
 def invocation(repository: Repository, arguments: list[str]) -> tuple[list[str], dict[str, str]]:
     """The command line and the environment of a restic that ends with this process."""
     require_restic()
-    return ["setpriv", "--pdeathsig", "KILL", "restic", "--no-cache", *arguments], dict(driver(repository).environment)
+    return ["setpriv", "--pdeathsig", "KILL", program(), "--no-cache", *arguments], dict(driver(repository).environment)
 
 
 def _snapshot(listed: listing.Entry, cluster: str) -> Snapshot:

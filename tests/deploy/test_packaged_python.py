@@ -16,6 +16,8 @@ from pathlib import Path
 import pytest
 
 from cli.provision import downloads, package, runtime
+from fleet.programs import OWN_RESTIC
+from runners.restic import process
 
 from ..real.stock.packages import CACHE_HOME
 
@@ -97,3 +99,22 @@ def test_its_modules_find_their_libraries(architecture, tmp_path, monkeypatch):
     (module,) = tmp_path.rglob("_sqlite3.*.so")
     called = {name for name in _symbols(module, lambda section: section == "UND") if name.startswith("sqlite3")}
     assert called and called <= _symbols(tmp_path / "lib/libsqlite3.so.0", lambda section: section != "UND")
+
+
+@pytest.mark.parametrize(("architecture", "processor"), [("amd64", "X86-64"), ("arm64", "AArch64")])
+def test_hosts_use_the_restic_of_their_package(architecture, processor, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(CACHE_HOME))
+    (source,) = (one for one in package.sources_of(package.own_program(), architecture) if "restic" in one.name)
+    downloads.fetch([source], print)
+    files = runtime.files_of(source.path)
+    assert any(name.startswith("share/licenses/restic") for name in files)
+    monkeypatch.setattr(sys, "prefix", str(tmp_path))
+    assert process.program() == "restic", "as after a downgrade"
+    downloads.keep(path := tmp_path / OWN_RESTIC, files[OWN_RESTIC].content)
+    path.chmod(files[OWN_RESTIC].mode)
+    assert process.require_restic() == str(path)
+    about = subprocess.check_output(["readelf", "--file-header", "--dynamic", path], text=True)
+    assert processor in about and all(map(OF_THE_SYSTEM.match, re.findall(r"\(NEEDED\).*\[(.+)\]", about)))
+    assert max(map(int, re.findall(rb"GLIBC_2\.(\d+)", files[OWN_RESTIC].content))) <= package.GLIBC_MINOR
+    if architecture == subprocess.getoutput("dpkg --print-architecture"):
+        assert subprocess.check_output([process.program(), "version"], text=True).startswith("restic 0.18.")

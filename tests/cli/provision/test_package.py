@@ -29,7 +29,10 @@ CONTROL = {"control": File(b"Package: argosy\nVersion: 1.2\nArchitecture: arm64\
 def test_machines_get_the_versions_that_are_tested(architecture: str) -> None:
     """Otherwise run `make lock`."""
     sources = downloads.pinned((ROOT / "deploy/debian/sources.lock").read_text(), architecture)
-    assert all(re.fullmatch(r"[^/]+\.whl|conda-forge/[^/]+/[^/]+\.conda", one.name) for one in sources)
+    assert all(
+        re.fullmatch(r"[^/]+\.whl|conda-forge/[^/]+/[^/]+\.conda|debian/\w+/pool/.+\.deb", one.name) for one in sources
+    )
+    assert sum(bool(re.match(r"restic[-_]0\.18\.", one.path.name)) for one in sources) == 1
     wheels = dict(one.path.name.lower().split("-")[:2] for one in sources if one.path.suffix == ".whl")
     tested = dict(line.split("==") for line in (ROOT / "constraints.txt").read_text().lower().replace("-", "_").split())
     assert wheels.items() <= tested.items()
@@ -49,6 +52,19 @@ def source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[download
         monkeypatch.setattr(Config, "load_from_default_locations", lambda _: Config.from_toml(mirror))
         yield downloads.Source(hashlib.sha256(b"pinned").hexdigest(), "conda-forge/a.conda")
         server.shutdown()
+
+
+def test_a_package_that_has_left_debians_mirror_comes_from_its_archive(source, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(downloads, "_DEBIAN", (f"{tmp_path.as_uri()}/mirror", f"{tmp_path.as_uri()}/{{time}}"))
+    pinned = downloads.Source(source.sha256, "debian/2027/pool/a.deb")
+    with pytest.raises(PackageError, match="mirror/pool/a.deb.*2027/pool/a.deb.*--package"):
+        downloads.fetch([pinned], print)
+    downloads.keep(tmp_path / "2027/pool/a.deb", b"other")
+    with pytest.raises(PackageError, match="digest"):
+        downloads.fetch([pinned], print)
+    downloads.keep(tmp_path / "2027/pool/a.deb", b"pinned")
+    downloads.fetch([pinned], print)
+    assert pinned.path.read_bytes() == b"pinned"
 
 
 def test_only_the_pinned_content_is_used(source: downloads.Source, tmp_path: Path) -> None:
