@@ -174,12 +174,23 @@ class ClientSession:
     def client(self) -> Client | LocalClient:
         """The client, which is created on first use."""
         if self._client is None:
+            self._await_own_host()
             self.endpoints, context = self._where()
             self._client = _client_for(self.endpoints, context)
             if self.checks_version and isinstance(self._client, Client):
                 self._client.check_version = refuse_old_host
             self._stale = context if context is not None and context.identity is not None else None
         return self._client
+
+    def _await_own_host(self) -> None:
+        """Wait for a host on this machine that is still starting, if the commands are meant for it."""
+        has_context = self.context or default_context().exists()
+        if self.endpoint.startswith("unix://") or not (self.endpoint or has_context):
+            from transport.local import MACHINE_SOCKET
+
+            from .starting_host import await_host
+
+            await_host(Path(self.endpoint.removeprefix("unix://") or MACHINE_SOCKET), self.timeout)
 
     def identity(self) -> Identity | None:
         """The certificates in the context file, if there is one."""
