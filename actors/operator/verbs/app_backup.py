@@ -177,22 +177,31 @@ class CheckArguments(AppArguments, frozen=True):
     inventory: Inventory
 
 
+class Fetch(Struct, frozen=True):
+    """A unit file, and the id of a machine that will run it.  A restore fails without an image that ``is_needed``."""
+
+    unit: str
+    content: str
+    machine: str
+    is_needed: bool = True
+
+
 class Checked(Struct, frozen=True):
-    """Where each volume goes, and a machine that can fetch the image of each unit file; machines by id."""
+    """The id of each volume's machine, and the images of the release that the restore ends with."""
 
     homes: dict[str, str]
-    fetch_on: dict[str, str]
+    fetches: list[Fetch]
     warnings: list[str]
     storage: dict[str, StorageChoice] = {}  # of the volumes that become replicated if they are new
     notes: list[str] = []  # about its routes and omissions, each beginning with "note:" or "warning:"
     is_rebuild: bool = False  # the backup is then expected to be another cluster's
 
 
-class FetchArguments(UnitArguments, frozen=True):
-    """A unit file whose image a machine is to fetch."""
+class FetchArguments(Arguments, frozen=True):
+    """Images to fetch.  Unless the command ``waits``, their downloads continue after its answer."""
 
-    content: str
-    machine: str
+    fetches: list[Fetch]
+    waits: bool = True
 
 
 class SwitchArguments(AppArguments, frozen=True):

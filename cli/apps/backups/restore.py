@@ -7,9 +7,9 @@
 1. Clear up after an interrupted run: cancel its held operations, wait for the others, and start the units that the
    request lists as stopped.
 2. Check that the backup may be restored, and choose a machine for each volume.
-3. Store the backup's images, secrets and files in the cluster, and have the machines fetch the images.
+3. Store the backup's images, secrets and files in the cluster, and have the machines begin to fetch the images.
 4. *Stage* each volume: copy its backup to its machine, beside the present data. The operation is *held* there.
-5. Check again, list the running units in the request, and stop them.
+5. Wait for the images. Check again, list the running units in the request, and stop them.
 6. *Switch*: empty that list, and let the operations put the staged data in place. This is the point of no return.
 7. Begin the backup's release, or with ``--keep-release`` the live one, and wait for it. ``--data-only`` skips this.
 8. Delete the request. After an error this is done too, once held operations are canceled and listed units started.
@@ -58,7 +58,7 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import volume as volume_verbs
 from actors.operator.verbs.app import ReleaseRow
-from actors.operator.verbs.app_backup import Checked
+from actors.operator.verbs.app_backup import Checked, Fetch
 from actors.operator.verbs.volume import OperationRow
 from fleet._url_passwords import without_password
 from fleet.apps import way_back
@@ -142,10 +142,11 @@ class _Restore:
                 return self._begin_release(self._request.emptying)
             checked = self._check()
             self._supply()
-            self._fetch_images(checked)
+            self._fetch_images(checked.fetches, waits=False)
             operations = [self._stage(volume, machine, checked) for volume, machine in checked.homes.items()]
             # Staging may have taken hours, in which the cluster may have changed.
             self._supply()
+            self._fetch_images([one for one in checked.fetches if one.is_needed], waits=True)
             self._session.call(verbs.CHECK(self._name, self._inventory))
             logger.info(
                 "stopping %s%s", self._name, "" if self._request.in_place else ", and putting its data in place"
@@ -232,16 +233,17 @@ class _Restore:
         for version, archive in self._manifest.files.items():
             send_archive(self._session, owner_of(version), version.partition("/")[2], archive)
 
-    def _fetch_images(self, checked: Checked) -> None:
-        """Have a machine fetch each image, so that a missing one ends the restore before anything is stopped."""
-        for name, machine in checked.fetch_on.items():
-            part = self._inventory.contents.parts[name]
-            unit = part.units[0] if part.units else name.replace("@.", "@1.")
-            try:
-                self._session.call(verbs.FETCH(unit, part.content, machine), FETCH_S + 5)
-            except Failed as error:
-                advice = "if the image is gone, --data-only or 'argosy volume restore' brings back the data without it"
-                raise Failed(f"{error}; {advice}") from None
+    def _fetch_images(self, fetches: list[Fetch], waits: bool) -> None:
+        """Begin the downloads or wait for them, so that a missing image ends the restore before anything is stopped."""
+        if not fetches:
+            return
+        if waits:
+            logger.info("making sure that the machines have the images")
+        try:
+            self._session.call(verbs.FETCH(fetches, waits), FETCH_S + 5)
+        except Failed as error:
+            advice = "if the image is gone, --data-only or 'argosy volume restore' brings back the data without it"
+            raise Failed(f"{error}; {advice}") from None
 
     def _stage(self, volume: str, machine: str, checked: Checked) -> str:
         """Copy a volume's backup to its machine, and return the id of the operation, which is then held (step 4)."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hmac
 import shlex
 
+import msgspec
 from msgspec.structs import replace
 
 from brain import commands
@@ -56,6 +57,7 @@ from ..._state.app_services import specs_of, stored_specs, stored_units
 from ..._state.secrets import KEYS_S, keys_actor
 from ..._state.volumes import known_volumes
 from ...call import Call
+from ...command import Command
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
 from ...hold import is_being_rebuilt
@@ -66,12 +68,14 @@ from ...verbs.app_backup import (
     CheckArguments,
     Checked,
     EndArguments,
+    Fetch,
     FetchArguments,
     ImageArguments,
     ReleaseArguments,
     StoredSecretArguments,
     SwitchArguments,
 )
+from ...verbs.image import STOCK_HERE, Stock
 from ...verbs.volume import VolumeArguments
 from ..app.app_maintenance import window_for_restore
 from ..deployment import app_contents, app_exposure, app_releases
@@ -85,6 +89,8 @@ from .app_exports import architectures_of, read_secret
 FETCH_S = 600.0
 #: The seconds before the end of that time at which a machine reports that its pull is still making progress.
 _REPORT_S = 30.0
+#: The seconds for which downloads are watched when they begin, in which a registry refuses an image that it lacks.
+_BEGIN_S = 2.0
 #: The operations that one transaction lets proceed.
 _SWITCH_BATCH = 100
 #: The codes of the errors of a secret that does not exist, or cannot be decrypted.
@@ -242,17 +248,16 @@ async def check(call: Call, args: CheckArguments) -> Checked:
         to_replicate = {volume: choice for volume, choice in to_replicate.items() if volume in saved.sync}
     warnings += _about_lost_replication(fleet, saved, to_replicate, known)
     if not request.starts_release:
-        return Checked(homes=homes, fetch_on={}, warnings=warnings, storage=to_replicate)
+        return Checked(homes=homes, fetches=[], warnings=warnings, storage=to_replicate)
 
     _assume_homes(fleet, known, restored_homes | _homes_of_paths(fleet, saved_specs, request))
     protected = await app_exposure.for_restore(call, name, contents, request.old_routes)
-    machines, ingress_warnings = await app_releases.check_restored(call, name, protected.contents, known)
-    if request.keep_release:  # Its images are in use, and it does not need the backup's.
-        machines = {}
+    fetches, ingress_warnings = await app_releases.check_restored(call, name, protected.contents, known)
+    if request.keep_release:
         warnings += _about_changed_jobs(contents, saved.contents)
     return Checked(
         homes=homes,
-        fetch_on={unit: machine for unit, machine in machines.items() if unit in saved.contents.parts},
+        fetches=fetches,
         warnings=warnings + ingress_warnings,
         storage=to_replicate,
         notes=protected.notes,
@@ -349,21 +354,35 @@ def _homes_of_paths(fleet: FleetMirror, specs: list[UnitSpec], request: RestoreR
 
 
 async def fetch(call: Call, args: FetchArguments) -> None:
-    """Have a machine fetch a unit's image, and raise :class:`Failed` if it cannot (step 3)."""
-    spec = parser.load_shared(args.unit, args.content)
+    """Have machines fetch the images that they lack, and raise :class:`Failed` if one cannot (steps 3 and 5)."""
+    requests = {one: request for one in args.fetches if (request := await _request_to_fetch(call, one))}
+    answers = await call.on_all(list(requests.values()), FETCH_S if args.waits else _BEGIN_S)
+    for (one, (machine, _)), answer in zip(requests.items(), answers, strict=True):
+        if one.is_needed and answer and isinstance(answer, str):
+            raise Failed(f"{one.unit} on {call.fleet.machine_name(machine)}: {answer}")
+    for answer in answers if args.waits else ():
+        if isinstance(answer, BaseException):
+            raise answer
+
+
+async def _request_to_fetch(call: Call, wanted: Fetch) -> tuple[str, Command] | None:
+    """Return the machine to ask and its command, unless it can start the unit as it is."""
+    spec = parser.load_shared(wanted.unit, wanted.content)
+    machine = wanted.machine
+    if spec.container is not None and image_names.split(spec.container.image)[2]:
+        # With Pull=always, a fetch would ask the registry even for a digest that the machine has.
+        (stock,) = await call.on_all([(machine, STOCK_HERE([spec.container.image]))])
+        if not isinstance(stock, BaseException) and msgspec.convert(stock, Stock).sizes:
+            return None
     logins = [secret for secret in parser.secret_names(spec) if secrets.is_login(secret)]
     has_login = await call.read(lambda store: any(key_of(SECRETS, login) in store.live for login in logins))
-    machine = args.machine
     records = call.fleet.machines()
     if has_login and machine in records and records[machine].role == "agent":
         # An agent gets logins only with its units, so this machine tries the image instead.
         machine = call.host.machine
         if not records[machine].engine:
-            return
-    request = deploy_verbs.FETCH_HERE(args.unit, args.content, has_login, within=FETCH_S - _REPORT_S)
-    problem = await call.on(machine, request, FETCH_S)
-    if problem:
-        raise Failed(f"{args.unit} on {call.fleet.machine_name(machine)}: {problem}")
+            return None
+    return machine, deploy_verbs.FETCH_HERE(wanted.unit, wanted.content, has_login, within=FETCH_S - _REPORT_S)
 
 
 async def stop(call: Call, args: AppArguments) -> list[str]:

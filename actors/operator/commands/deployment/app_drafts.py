@@ -17,6 +17,8 @@ from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
 from fleet.container._start_checks import names_ports, served_by
 from fleet.deploy._overlap import in_front
+from fleet.images.holders import HOLDERS, ImageHolders
+from fleet.images.usage import images_in
 from fleet.network import _hidden_addresses
 from fleet.network.records import CONFIG as NETWORK_CONFIG
 from fleet.network.records import NetworkConfig
@@ -345,6 +347,20 @@ async def _is_in_maintenance(call: Call, name: str, record: AppRecord | None) ->
     """A first release has no visitors to keep out, but it may have to end a window that has outlived a removal."""
     known = record or await remembered_of(call, name)
     return known is not None and known.window is not None
+
+
+async def likely_machines(call: Call, draft: Draft, name: str, volumes: Volumes) -> list[str]:
+    """Return the machines that will run a part, whether it changes or not.  Without one, the release will say why."""
+    part = draft.new.parts[name]
+    try:
+        qualified = (await _qualified(call, {name: part}, volumes, {draft.name: draft.platforms}))[name]
+    except Failed:
+        return []
+    placed = {machine for unit in part.units for machine in call.fleet.machines_of(unit)}
+    staying = filter(call.fleet.is_alive, placed) if len(qualified) == _QUALIFIED_MAX else placed & set(qualified)
+    records = (call.fleet.find(ImageHolders, HOLDERS, image) for image in images_in(part.content))
+    holders = {machine for record in records if record is not None for machine in record.machines}
+    return sorted(staying) or sorted(qualified, key=lambda machine: machine not in holders)[:1]
 
 
 async def _qualified(

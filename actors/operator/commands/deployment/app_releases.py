@@ -59,12 +59,13 @@ from ...clone_guard import granted_routes
 from ...fleet_mirror import FleetMirror
 from ...troubles import survival
 from ...verbs.app import AppPlan, DeployArguments, RollbackArguments
+from ...verbs.app_backup import Fetch
 from ...verbs.rows import PlanRow
 from . import old_containers
 from ._backups import backup_for, plan_with_backup, schedule_to_resume
 from .app_contents import files_of, read_deployed, read_earlier, refuse_forgotten_choices
 from .app_data import homes_transaction
-from .app_drafts import Draft, draft_release
+from .app_drafts import Draft, draft_release, likely_machines
 from .app_harms import harms_of
 from .app_plans import with_summary
 from .app_ports import refuse_collisions
@@ -262,18 +263,21 @@ async def begin_converted(call: Call, name: str, files: CheckedFiles, new: Conte
     return await _begin(call, _Order(name, files, new, record.reading_of(live), record.provenance_of(live), data=data))
 
 
-async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[dict[str, str], list[str]]:
+async def check_restored(call: Call, name: str, saved: Contents, volumes: Volumes) -> tuple[list[Fetch], list[str]]:
     """Check that the release saved in a backup could be deployed, and raise the error that would prevent it.
 
-    The check assumes that the volumes are located as ``volumes`` says. Return a suitable machine for each part that has
-    an image, so that it can be pulled in advance, and warnings about the ingress.
+    The check assumes that the volumes are located as ``volumes`` says. Return the images to pull in advance, and
+    warnings about the ingress. An unchanged part needs its image too, because it may start on another machine.
     """
     files = await files_of(call, saved)
     draft = await draft_release(call, name, files, saved, None, volumes, part_of=_PART_OF_RESTORE)
-    fetch_on = {
-        unit: machines[0] for unit, machines in draft.machines.items() if machines and saved.parts[unit].has_image
-    }
-    return fetch_on, await about_ingress(call, files.services)
+    fetches = []
+    for file, part in saved.parts.items():
+        unit = part.units[0] if part.units else file.replace("@.", "@1.")
+        is_needed = file in draft.machines or (bool(part.units) and not part.is_job)
+        for machine in await likely_machines(call, draft, file, volumes) if part.has_image else ():
+            fetches.append(Fetch(unit, part.content, machine, is_needed))
+    return fetches, await about_ingress(call, files.services)
 
 
 async def begin_restored(
