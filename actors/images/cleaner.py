@@ -163,12 +163,25 @@ class ImageCleaner(StoreClient):
             if may_go and await self._work(partial(engine.remove, name, kept)):
                 logger.info("removed the unused image %s from the engine", names.shortened(name))
                 removed.append(name)
+        removed += await self._remove_old_spares(kept)
+        kept.difference_update(removed)
         removed += await self._remove_superseded([name for name in brought if name in kept], message.needed)
         return removed + await self._remove_spares(kept.difference(removed), message.needed)
 
     async def _is_crowded(self, needed: int) -> bool:
         engine = self._images.engine
         return await self._work(lambda: engine.is_crowded() or engine.is_short_of_space(needed))
+
+    async def _remove_old_spares(self, used: set[str]) -> list[str]:
+        """Remove the spares of earlier releases, which no failover would start."""
+        spares = sorted(self._spares & used)[: image_verbs.NAMES_MAX]
+        old = await self._unused(spares, recent=1) if spares else []
+        removed = []
+        for name in old:
+            if await self._work(partial(self._images.engine.remove, name, used.difference(old))):
+                logger.info("removed the spare image %s of an earlier release", names.shortened(name))
+                removed.append(name)
+        return removed
 
     async def _remove_spares(self, used: set[str], needed: int) -> list[str]:
         """While space is still short, remove the images that are here only for a failover."""

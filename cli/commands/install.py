@@ -7,8 +7,11 @@ from pathlib import Path
 
 import click
 
+from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs.cluster_status import MemberRow
+from fleet.cluster._standby import heirs
 from fleet.cluster.sites import is_vague, site_of
 from fleet.cluster.user_data import Invitation
 from fleet.ingress.records import IngressConfig
@@ -118,12 +121,27 @@ def machine_add(
     problems = [f"the ingress does not start on {row.machine}: {row.problem}" for row in proxies if row.problem]
     table = Table.of(rows, show.MACHINE_TABLE)
     hint = "'argosy storage enable' makes machines keep copies; 'argosy storage status' lists them" if storage else ""
+    if len(machines.value) > 1 and (note := _about_standby(session.fetch(cluster_verbs.STATUS.query()).members, names)):
+        click.echo(note, err=True)
     warnings = problems + (entrances.warnings(session) if ingress else [])
     if len(machines.value) > 1:
         warnings += _label_requests(machines.value)
     if bootstrap and can_ask() and not click.get_current_context().params["as_json"]:
         security_updates.offer(session)
     return Answer(data, table, warnings=warnings[: show.PROBLEMS_SHOWN], hint=hint, status=FAILED if problems else 0)
+
+
+def _about_standby(members: Sequence[MemberRow], added: Sequence[str]) -> str:
+    """Say what the second server of a cluster is, if it is among the added machines."""
+    voters = [member.name for member in members if member.role != "learner"]
+    standbys = heirs(voters, [member.name for member in members if member.role == "learner"])
+    if len(standbys) != 1 or standbys[0] not in added:
+        return ""
+    return (
+        f"{standbys[0]} is a standby: it runs services, but has no vote. It keeps the images, and copies of the "
+        f"volumes that are backed up. If {voters[0]} is lost, take over with 'argosy cluster takeover'; "
+        "see docs/guides/two-servers.md"
+    )
 
 
 def _label_requests(machines: Sequence[machine_verbs.MachineRow]) -> list[str]:

@@ -214,6 +214,7 @@ class ImageSource:
     retry_delay: float  # seconds; doubled with each attempt
     login: dict[str, str] | None  # username and password of its registry
     platform: str = ""  # empty: the machine's
+    tag: str = ""  # a further name that it gets in the engine
 
 
 def image_source(spec: ContainerSpec, kept: Mapping[str, bytes]) -> ImageSource:

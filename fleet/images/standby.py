@@ -47,6 +47,8 @@ class Purpose(Enum):
     DRAIN = auto()
     #: The unit's machine cannot pull the image.
     RESCUE = auto()
+    #: The next machine is the standby of the only voter, which may have to run every unit.
+    TAKEOVER = auto()
 
 
 class Need(NamedTuple):
@@ -66,6 +68,11 @@ class Need(NamedTuple):
     follows: tuple[str, ...] = ()
 
     @property
+    def follows_tag(self) -> bool:
+        """Whether the target must get what the tag stands for on the source, wherever it points in the registry."""
+        return self.purpose is Purpose.TAKEOVER and not names.split(self.image)[2]
+
+    @property
     def is_urgent(self) -> bool:
         """Whether the unit moves as soon as the image has arrived."""
         return self.purpose in (Purpose.DRAIN, Purpose.RESCUE)
@@ -83,6 +90,8 @@ class Standby:
     _failed: set[str] = field(default_factory=set)
     #: The agents that get the login only with the unit, so that nothing can wait for their pull.
     _excused: set[str] = field(default_factory=set)
+    #: The machines whose spare is no longer the image that its tag stands for on the source.
+    _outdated: set[str] = field(default_factory=set)
     _retry_at: float = math.inf
     _delays: int = 0
     #: By machine that has deleted a spare, the factor for the room that it needs.
@@ -100,7 +109,7 @@ class Standby:
         if self.record.is_widespread and need.is_urgent:
             machines = [need.source, need.target]
         elif self.record.is_widespread:
-            machines = [need.target] if need.purpose is Purpose.SPARE else []
+            machines = [need.target] if need.purpose in (Purpose.SPARE, Purpose.TAKEOVER) else []
         return [
             machine for machine in machines if machine and now >= self._checked_at.get(machine, -math.inf) + CHECK_S
         ]
@@ -120,6 +129,10 @@ class Standby:
                 refused=_without(record.refused, machine),
                 passed_over=_without(record.passed_over, machine),
             )
+
+    def note_digest(self, machine: str, is_current: bool) -> None:
+        """Record whether a machine's copy is the image that its tag stands for on the source."""
+        (self._outdated.discard if is_current else self._outdated.add)(machine)
 
     def note_absent(self, machine: str) -> None:
         """Record that a machine lacks the image."""
@@ -200,6 +213,8 @@ class Standby:
 
     def is_lacking(self, need: Need) -> bool:
         """Return whether a unit's next machine has yet to get the image."""
+        if need.purpose is Purpose.TAKEOVER and need.target in self._outdated and need.target in self.record.spares:
+            return True
         if need.purpose is Purpose.NONE or not need.target or need.target in self.record.machines:
             return False
         if need.purpose is Purpose.RESCUE and need.source in self.record.machines:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 from fnmatch import fnmatchcase
+from functools import lru_cache
 
 from ..unitfile import instances, syntax
 from . import names
 
 #: A specifier or a variable, with all that follows it.
 _OPEN_END = re.compile(r"[%$].*", re.DOTALL)
+#: A specifier that does not come from the name of the unit.
+_OF_MACHINE = re.compile(r"%[^iIjJnNpP]")
 
 
 def images_in(text: str) -> list[str]:
@@ -19,6 +22,12 @@ def images_in(text: str) -> list[str]:
         last = {s.section: s.value for s in syntax.read("", own).settings if s.key == "Image"}
         found += [value.strip('"') for section, value in last.items() if re.fullmatch("Container|Image .*", section)]
     return found
+
+
+@lru_cache(1024)
+def varies_by_machine(text: str) -> bool:
+    """Return whether a file names another image on each machine."""
+    return "%" in text and any(map(_OF_MACHINE.search, images_in(text)))
 
 
 class Usage:

@@ -15,8 +15,13 @@ _UNKNOWN = ImageHolders()
 
 def movable_image(spec: UnitSpec) -> str:
     """Return the image that a service needs on its next machine. Jobs, clones and global units get none in advance."""
+    return fixed_image(spec) if spec.is_service else ""
+
+
+def fixed_image(spec: UnitSpec) -> str:
+    """Return the image that can be fetched before a unit starts, unless that is a clone's."""
     container = spec.container
-    if container is None or container.is_sealed or not spec.is_service:
+    if container is None or container.is_sealed:
         return ""
     return "" if container.image == pods.IMAGE or "Image" in container.late_keys else container.image
 

@@ -67,6 +67,7 @@ ADVICE = {
     "no-storage": Advice(Cost.OUTAGE, "Applications have data, and replicated storage is not enabled."),
     "not-replicated": Advice(Cost.OUTAGE, "An application's volume is neither replicated nor explicitly local."),
     "obstacle": Advice(Cost.OUTAGE, "An application has [an obstacle](faults.md#what-still-depends-on-one-machine)."),
+    "standby-image": Advice(Cost.OUTAGE, "The standby of the only voter cannot get an image that a takeover needs."),
     "site-labels": Advice(Cost.OUTAGE, "Machines that are far apart do not have different site labels."),
     "tailscale": Advice(
         Cost.OUTAGE, "The private network's addresses collide with Tailscale's. If a problem is critical, so is this."

@@ -78,6 +78,12 @@ class ImagePull:
 
         Raises ``Refused`` with the engine's reason, and ``EngineUnavailable`` if the engine does not answer.
         """
+        is_pulled = await self._provide(source, on_begin)
+        if source.tag:
+            await self._calls.stream(lambda: self._images.engine.tag(source.image, source.tag))
+        return is_pulled
+
+    async def _provide(self, source: ImageSource, on_begin: Callable[[], None]) -> bool:
         image = shown(source.image)
         if names.pushed_digest(source.image):  # it never changes, and no registry is involved
             source = replace(source, pull="missing")

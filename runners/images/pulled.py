@@ -63,6 +63,13 @@ class PulledImages(EngineImages):
             new = [_Entry(one, found["Id"]) for one in (name, *digests)]
             self._change(lambda entries: list(dict.fromkeys((*entries, *new))))
 
+    def tag(self, image: str, name: str) -> None:
+        """Let a tag stand for an image that was pulled by its digest."""
+        was_present = self._inspect(name) is not None
+        repository, tag, _ = names.split(name)
+        self._engine.call(CHANGE_S_MAX, lambda client: client.tag(image, repository, tag or "latest", force=True))
+        self.note(name, was_present)
+
     def rename(self, pulled: str, name: str) -> None:
         """Replace the name of an image that came from the endpoint, whose address differs for each pull."""
         repository, _, tag = name.rpartition(":")

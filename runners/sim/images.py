@@ -107,6 +107,7 @@ class SimPull:
         image = self._source.image
         if step == _STEPS or store.has(image):
             store.add(image)
+            store.add(self._source.tag or image)
             self._done("")
             return
         step_s = store.registry.pull_s / _STEPS

@@ -2,20 +2,22 @@
 
 The scheduler says which machines those are (``successors.py``), and ``fleet/images/standby.py`` decides which of them
 fetch. This actor asks the machines, and stores who has each image, and which units of a drain must still wait.
+The standby of an only voter gets the image of every unit, because a takeover may bring it all of them.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import defaultdict, deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 
 from msgspec.structs import replace
 
 from brain import commands
-from brain.store import Item
+from brain.store import Item, Store
 from fleet.apps.records import APPS
+from fleet.cluster._standby import heirs
 from fleet.images.holders import HOLDERS, ImageHolders
 from fleet.images.standby import RETRY_S_MAX, Need, Purpose, Standby, with_images
 from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
@@ -23,7 +25,9 @@ from kernel.actor import Ref
 from transport.router import Router
 
 from ...images.messages import UNAVAILABLE
+from ...images.takeover import image_uses
 from ...ports import Ports
+from ...replica.messages import Query, ReplicaStatus, Status
 from ..leader_actor import LeaderActor, Round, Transaction
 from ..scheduling.inventory import orders
 from ..scheduling.successors import Forecast, Successors, UrgentMachines
@@ -36,6 +40,8 @@ ROUND_S = 5.0
 _URGENT_ROUND_S = 1.0
 #: Seconds between two sweeps in a cluster of one machine, which has nowhere to put a spare.
 _LONE_SWEEP_S = 60.0
+#: Seconds between two readings of all units for a takeover.  A release does not wait for the next.
+_TAKEOVER_S = 30.0
 #: The longest time until a pull that has failed is repeated.
 RETRY_S = RETRY_S_MAX
 #: The units that one step of the sweep examines, and the least number that a machine counts for.
@@ -76,6 +82,8 @@ class StandbyImages(LeaderActor):
         #: The machines whose units are waiting for a spare, and are examined again when a download ends.
         self._unfinished: list[str] = []
         self._urgent: set[tuple[str, str]] = set()
+        self._for_takeover: list[Need] = []
+        self._takeover_at = self._sweep_at
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:
         """A drain must not wait for the next round, nor a new release in a small cluster."""
@@ -83,15 +91,17 @@ class StandbyImages(LeaderActor):
             self.wake()
         elif key.startswith((APPS, ALIVE)) and len(self.items(ALIVE)) <= _SMALL_MACHINES_MAX:
             self._sweep_at = min(self._sweep_at, self._ports.clock.monotonic() + _URGENT_ROUND_S / 2)
+            self._takeover_at = min(self._takeover_at, self._sweep_at)
             self.wake(_URGENT_ROUND_S)
 
     async def reconcile(self) -> Round:
         """Find the next machines of some units, ask them what they have, and let them fetch what they lack."""
         try:
             forecasts = await self._forecasts()
+            await self._read_takeover()
         except UNAVAILABLE:  # The scheduler is being restarted.
             return Round(again_s=_URGENT_ROUND_S)
-        needs = [need for forecast in forecasts.values() for need in forecast.needs]
+        needs = self._for_takeover + [need for forecast in forecasts.values() for need in forecast.needs]
         self._note_urgent(needs)
         await self._check(needs)
         if not self.may_decide:
@@ -137,6 +147,27 @@ class StandbyImages(LeaderActor):
             units += max(forecasts[machine].units, _MACHINE_UNITS)
         return forecasts
 
+    async def _read_takeover(self) -> None:
+        """Find out what the standbys need, if this is the only voter."""
+        now = self._ports.clock.monotonic()
+        if now < self._takeover_at:
+            return
+        self._takeover_at = now + _TAKEOVER_S
+        status: ReplicaStatus = await self.ask(self.raft_ref, Status(), _SCHEDULER_S)
+        standbys = list(filter(self._has_engine, heirs(status.voters, status.learners)))
+        uses = await image_uses(self, self._read) if standbys else []
+        # A unit that forbids pulling stands for its image only if no other unit allows it.
+        by_image = {use.image: use for use in sorted(uses, key=lambda use: use.pull != "never")}
+        self._for_takeover = [
+            Need(Purpose.TAKEOVER, use.unit, use.content, use.image, status.id, standby)
+            for use in by_image.values()
+            for standby in standbys
+        ]
+
+    async def _read[T](self, function: Callable[[Store], T]) -> T:
+        answer: T = await self.ask(self.raft_ref, Query(function), _SCHEDULER_S)
+        return answer
+
     def _begin_sweep(self, now: float) -> None:
         """Queue all live machines, and give up the images that the last sweeps have not found."""
         stored = {name_in(HOLDERS, key) for key in self.items(HOLDERS)}
@@ -164,19 +195,24 @@ class StandbyImages(LeaderActor):
         now = self._ports.clock.monotonic()
         everybody = [name_in(ALIVE, key) for key in alive] if len(alive) <= _SMALL_MACHINES_MAX else []
         asked: dict[str, dict[str, bool]] = defaultdict(dict)
+        users = {(need.source, need.image) for need in needs}
         for need in needs:
             standby = self._standby(need.image)
             for machine in standby.due_checks(need, everybody, now):
                 if key_of(ALIVE, machine) in alive and (machine in asked or len(asked) < _ASKED_MAX):
                     standby.note_asked(machine, now)
-                    asked[machine][need.image] = machine in standby.record.spares
+                    asked[machine][need.image] = machine in standby.record.spares and (machine, need.image) not in users
         before = {need.image: self._standby(need.image).record for need in needs}
-        for machine, stock in (await self._requests.stocks(asked)).items():
+        stocks = await self._requests.stocks(asked)
+        for machine, stock in stocks.items():
             for image in asked[machine]:
                 if image in stock.sizes:
                     self._standby(image).note_present(machine)
                 elif machine in before[image].machines:  # Otherwise a download may have ended since the answer.
                     self._standby(image).note_deleted(machine, now)
+        for need in needs:
+            if need.follows_tag and {need.source, need.target} <= stocks.keys() and asked[need.target].get(need.image):
+                self._standby(need.image).note_digest(need.target, await self._requests.is_current(need))
 
     def _standby(self, image: str) -> Standby:
         if image not in self._images:
@@ -190,6 +226,10 @@ class StandbyImages(LeaderActor):
 
     def _is_known(self, machine: str) -> bool:
         return key_of(MACHINES, machine) in self.items(MACHINES)
+
+    def _has_engine(self, machine: str) -> bool:
+        item = self.items(MACHINES).get(key_of(MACHINES, machine))
+        return item is not None and bool(MachineRecord.load(item.value).engine)
 
     def _may_take_units(self, machine: str) -> bool:
         is_drained = orders(self.items(ORDERS).get(key_of(ORDERS, machine))).drain is not None
@@ -210,8 +250,9 @@ class StandbyImages(LeaderActor):
 
     async def _fetch(self, need: Need, machine: str) -> None:
         is_wanted = partial(self._may_take_units, machine)  # A former leader has no mirrors, and so gives up.
-        margin = self._standby(need.image).margin(machine)
-        outcome, why = await self._requests.fetch(need, machine, is_wanted, margin)
+        standby = self._standby(need.image)
+        is_spare = machine in standby.record.spares
+        outcome, why = await self._requests.fetch(need, machine, is_wanted, standby.margin(machine), is_spare)
         self._fetching.remove((machine, need.is_urgent))
         self.wake()
         if not self.is_mirrored or not is_wanted():
@@ -221,6 +262,9 @@ class StandbyImages(LeaderActor):
         self._touched.add(need.image)
         if outcome is Fetched.DONE:
             standby.note_present(machine, is_spare=not need.is_urgent)
+            standby.note_digest(machine, is_current=True)
+        elif outcome is Fetched.OWN:
+            standby.note_present(machine)
         elif outcome is Fetched.REFUSED:
             if machine not in standby.record.refused:
                 logger.warning("%s lacks the image for a move of %s: %s", self._name(machine), need.unit, why)

@@ -8,6 +8,7 @@ from enum import Enum, auto
 
 import msgspec
 
+from fleet.images.port import LocalImage
 from fleet.images.standby import Need
 from fleet.records import SECRETS, key_of
 from fleet.unitfile import secrets
@@ -18,7 +19,7 @@ from transport.router import Router
 from ...agent.errors import NotAllowed
 from ...operator.command import Command
 from ...operator.verbs import deploy as deploy_verbs
-from ...operator.verbs.image import STOCK_HERE, Stock
+from ...operator.verbs.image import FIND_HERE, STOCK_HERE, Stock
 from ...replica.messages import Query
 from ..deployment.fetches import FETCH_S, REPORT_S, control_of
 from ..leader_actor import LeaderActor
@@ -36,6 +37,8 @@ class Fetched(Enum):
     """How a fetch has ended."""
 
     DONE = auto()
+    #: The machine has an image of its own under that tag, which is not replaced.
+    OWN = auto()
     #: A start on that machine would fail too.
     REFUSED = auto()
     #: The machine would try only for a unit of its own.
@@ -70,20 +73,25 @@ class StandbyRequests:
         return stocks
 
     async def fetch(
-        self, need: Need, machine: str, is_wanted: Callable[[], bool], margin: int = 1
+        self, need: Need, machine: str, is_wanted: Callable[[], bool], margin: int = 1, is_spare: bool = False
     ) -> tuple[Fetched, str]:
         """Have a machine pull an image, and wait while that makes progress. Return the outcome with its reason.
 
-        For a spare, the machine needs ``margin`` times the estimated room.
+        For a spare, the machine needs ``margin`` times the estimated room. ``is_spare`` says that it has one already.
         """
         actor = self._actor
+        if need.follows_tag and not is_spare:
+            stock = (await self._ask_all({machine: STOCK_HERE([need.image])}, FETCH_S)).get(machine)
+            if stock is None or stock.sizes:
+                return (Fetched.OWN, "") if stock else (Fetched.DECLINED, "its container engine does not answer")
         if not need.is_urgent and not await self._has_room(need, machine, margin):
             return Fetched.DECLINED, "its disk is short of space"
+        digest = await self._digest_on(need.source, need.image) if need.follows_tag else ""
         advanced_at = actor.now()
         while is_wanted() and actor.now() - advanced_at < _IDLE_S:
             again_at = actor.now() + _PAUSE_S
             try:
-                why = await self._ask_to_fetch(need, machine)
+                why = await self._ask_to_fetch(need, machine, digest)
             except Exception as error:  # The pull continues, and the next request joins it.
                 report_if_defect(error)
                 if code_of(error) == NotAllowed.code:
@@ -95,11 +103,25 @@ class StandbyRequests:
             await actor.sleep(max(0.0, again_at - actor.now()))
         return Fetched.REFUSED, f"its download has made no progress for {_IDLE_S:g} s"
 
-    async def _ask_to_fetch(self, need: Need, machine: str) -> str:
+    async def is_current(self, need: Need) -> bool:
+        """Return whether a tag stands for the same image on the source and on the target.  In doubt it does."""
+        digests = {await self._digest_on(machine, need.image, _STOCK_S) for machine in (need.source, need.target)}
+        return len(digests) == 1 or "" in digests
+
+    async def _digest_on(self, machine: str, image: str, seconds: float = FETCH_S) -> str:
+        """Return the digest under which a registry has a machine's copy of an image, or an empty string."""
+        control = control_of(self._actor, self._here, self._router, machine)
+        (answer,) = await self._actor.ask_all([(control, FIND_HERE(image))], seconds)
+        with suppress(msgspec.ValidationError):
+            found = msgspec.convert(answer, LocalImage)
+            return found.digest if found.is_in_registry else ""
+        return ""
+
+    async def _ask_to_fetch(self, need: Need, machine: str, digest: str) -> str:
         actor = self._actor
         login = key_of(SECRETS, secrets.login_of(secrets.registry_of(need.image)))
         has_login = await actor.ask(actor.raft_ref, Query(lambda store: login in store.live), FETCH_S)
-        request = deploy_verbs.FETCH_HERE(need.unit, need.content, has_login, within=REPORT_S)
+        request = deploy_verbs.FETCH_HERE(need.unit, need.content, has_login, within=REPORT_S, digest=digest)
         return str(await actor.ask(control_of(actor, self._here, self._router, machine), request, FETCH_S))
 
     async def _has_room(self, need: Need, machine: str, margin: int) -> bool:

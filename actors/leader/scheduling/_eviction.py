@@ -7,17 +7,15 @@ See docs/decisions/failover.md#one-function-begins-every-move.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
 
 from fleet.files.layout import writable_owners
-from fleet.images.usage import images_in
+from fleet.images.usage import varies_by_machine
 from fleet.records import SECRETS, Desired, Drain, PlannedMove
 from fleet.records.units import Relief
 from fleet.scheduling import impairments, placement
@@ -44,8 +42,6 @@ from .replicated import group_of, move_group
 from .running_work import RunningWork, is_running_job
 from .view import View
 
-#: A specifier that does not come from the unit's name.
-_OF_MACHINE = re.compile(r"%[^iIjJnNpP]")
 _NOWHERE = "no other machine qualifies"
 
 
@@ -301,13 +297,7 @@ def _await_images(turn: Pass, request: Eviction, target: str) -> Stay | None:
 
 def image_to_fetch(view: View, spec: UnitSpec) -> str:
     """Return the image that a unit's next machine can fetch in advance, or an empty string."""
-    return "" if _varies(view.units[spec.name.full].content) else movable_image(spec)
-
-
-@lru_cache(1024)
-def _varies(content: str) -> bool:
-    """Return whether a file names another image on each machine."""
-    return "%" in content and any(map(_OF_MACHINE.search, images_in(content)))
+    return "" if varies_by_machine(view.units[spec.name.full].content) else movable_image(spec)
 
 
 # -- the next machine ---------------------------------------------------------------------------------

@@ -22,6 +22,7 @@ class FetchArguments(UnitArguments, frozen=True):
     content: str
     has_login: bool = True  # False: the cluster has none for the image's registry
     within: float = 0.0  # the seconds after which a pull that makes progress is answered with ``StillPulling``
+    digest: str = ""  # what the file's tag is to stand for, if not for what it does in the registry
 
 
 class RollbackArguments(UnitArguments, frozen=True):

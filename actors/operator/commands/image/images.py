@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from fleet.container.arguments import image_source
 from fleet.unitfile import parser, secrets
 from kernel._defects import report_if_defect
@@ -38,6 +40,8 @@ async def fetch_image(call: Call, args: FetchArguments) -> str:
         kept = {}
         refusal = error
     source = image_source(container, kept)
+    if args.digest:
+        source = replace(source, image=f"{source.image}@{args.digest}", tag=source.image)
     outcome = Promise()
 
     def report_progress() -> None:
