@@ -7,7 +7,6 @@ import pytest
 from ...waiting import wait_until
 from ..apps.project import RELEASE_S, Project
 from ..cluster import argosy_command
-from ..engine import BUSYBOX
 from ..network.registries import registry_on
 from ..network.site import missing
 from .guestbook import servers
@@ -17,7 +16,7 @@ pytestmark = [pytest.mark.skipif(bool(_MISSING), reason=_MISSING)]
 COMPOSE = """\
 services:
   box: {{image: '{}/box:2', pull_policy: always, command: sleep 1000, restart: always, stop_grace_period: 1s}}
-  built: {{build: ., command: sleep 1000, restart: always, stop_grace_period: 1s}}
+  built: {{image: 'built:1', command: sleep 1000, restart: always, stop_grace_period: 1s}}
 """
 LONE = "[Container]\nImage={}/lone:1\nExec=sleep 1000\nNetwork=none\n"
 
@@ -39,9 +38,11 @@ def test_the_very_images_start_without_a_registry(tmp_path):
             registry.publish("lone:1", [registry.busybox], {"Env": ["PATH=/bin", "LONE=1"]})
             project = Project(site, "cache")
             (project.folder / "compose.yaml").write_text(COMPOSE.format(registry.host))
-            (project.folder / "Dockerfile").write_text("FROM scratch\nCOPY busybox /bin/sleep\n")
-            (project.folder / "busybox").write_bytes(BUSYBOX.read_bytes())
-            (project.folder / "busybox").chmod(0o755)
+            registry.publish("built:1", [registry.busybox], {"Env": ["PATH=/bin", "BUILT=1"]})
+            built, archive = f"{registry.host}/built:1", str(site.folder / "built.tar")
+            for words in (("pull", built), ("save", "--output", archive, built), ("rmi", built)):
+                site[1].ok("docker", *words)
+            site.ok("image", "push", "built:1", "--input", archive)
             project.deploy()
             (site.folder / "lone.container").write_text(LONE.format(registry.host))
             site.ok("unit", "start", str(site.folder / "lone.container"))
