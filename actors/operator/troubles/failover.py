@@ -22,7 +22,7 @@ from ...stored_units import template_of
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 from ..fleet_view import LARGE_UNITS
-from . import equipment, site_survival, survival
+from . import equipment, site_survival, standby_images, survival
 from ._prospect import Prospect
 
 #: The most applications that are examined, since each takes a look at all machines.
@@ -95,6 +95,8 @@ async def add(call: Call, findings: Findings, obstacles: Mapping[str, Sequence[O
 
     Nothing fails over with fewer than three voters.  Whoever skips the check of that also skips the obstacles.
     """
+    if not (findings.application and _is_large(call.fleet)):
+        await standby_images.check(call, findings)
     can_fail_over = len((await call.status()).voters) >= FIRST_VOTERS
     kinds = {obstacle.kind for own in obstacles.values() for obstacle in own}
     preparations = []

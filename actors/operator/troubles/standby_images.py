@@ -66,6 +66,12 @@ def _why(use: ImageUse, holders: ImageHolders, standby: str, is_present: bool) -
     return "it has not been fetched yet", ""
 
 
+async def notes(call: Call) -> list[str]:
+    """Name the images that this machine would have to fetch after its takeover."""
+    missing = await missing_images(call, call.host.machine)
+    return [f"{one.unit} cannot start until it has fetched {one.image}: {one.reason}" for one in missing]
+
+
 async def check(call: Call, findings: Findings) -> None:
     """Report the images that a live standby cannot get, and note those that it is still fetching."""
     status = await call.status()

@@ -8,9 +8,10 @@ import pytest
 
 from actors.images import cleaner
 from actors.leader.images import standby_images
-from actors.operator.troubles.standby_images import missing_images
+from actors.operator.verbs.standby import TAKEOVER_PLAN
 from fleet.images import names
 from fleet.images.port import LocalImage
+from fleet.standby.takeover import Choices
 from kernel.sim import Faults, World
 from runners.sim.images import RATE_LIMITED, SimRegistry
 
@@ -103,7 +104,7 @@ def test_the_status_says_why_an_image_is_missing_until_it_has_arrived(pair):
     assert pair.spares() == {"r.test/db:1"}
 
 
-def test_the_plan_of_a_takeover_learns_what_is_missing_without_a_quorum(pair, monkeypatch):
+def test_the_plan_of_a_takeover_learns_what_is_missing_without_a_quorum(pair):
     assert not deploy(pair, "shop", {"db.container": WITH_DATA.format("r.test/db:1")})
     pair.start("eager.container", WITH_DATA.format("r.test/eager:1") + "Pull=always\n")
     pair.start("lone.container", WITH_DATA.format("r.test/lone:1"))
@@ -112,15 +113,9 @@ def test_the_plan_of_a_takeover_learns_what_is_missing_without_a_quorum(pair, mo
     pair.machines["m1"].crash(power=True)
     pair.world.run(20)
     pair.engines["m2"].pulled.remove("r.test/db:1")
-    found = []
-
-    async def spy(call, findings):
-        found.extend(await missing_images(call, call.host.machine))
-
-    monkeypatch.setattr("actors.operator.troubles.standby_images.check", spy)
-    pair.ask("doctor", {})
-    assert [(one.image, one.application) for one in found] == [("r.test/eager:1", ""), ("r.test/db:1", "shop")]
-    assert "Pull=always" in found[0].reason
+    eager, db = (note for note in pair.send(TAKEOVER_PLAN(Choices()))["notes"] if "r.test" in note)
+    assert "eager.service" in eager and "Pull=always" in eager
+    assert "shop-db.service cannot start until it has fetched r.test/db:1" in db
 
 
 def test_machine_add_says_what_the_second_server_is(pair, monkeypatch):

@@ -20,6 +20,7 @@ from ....standby.messages import COPY_KEEPER, Survey
 from ..._changes.edits import EDIT_TRIES
 from ...arguments import Arguments
 from ...call import Call
+from ...troubles import standby_images
 from ...verbs.standby import ChoiceArguments, Lookup
 
 #: Seconds that the repositories have to answer.
@@ -51,7 +52,7 @@ async def plan(call: Call, args: ChoiceArguments) -> Plan:
         first_address=status.info[first].address,
         last_contact=call.wall() - call.fleet.last_seen_s,
         complete_at=status.complete_at,
-        notes=found[1],
+        notes=(*found[1], *await standby_images.notes(call)),
     )
     return planning.plan(head, found[0], sources, args.choices)
 
