@@ -1,14 +1,16 @@
-"""Reads and changes the advice that an administrator has accepted."""
+"""Reads and changes what an administrator has accepted: advice for good, and late writes up to that moment."""
 
 from __future__ import annotations
 
 from brain import commands
 from brain.store import Item
 from fleet.records import MACHINES
-from fleet.troubles._acceptance import ACCEPTED, AcceptedAdvice, checked
+from fleet.troubles._acceptance import ACCEPTED, AcceptedAdvice, checked, covers
 from fleet.troubles.report import some
+from fleet.troubles.trouble import Kind
 from kernel.errors import ArgosyError, Failed, Missing
 
+from ..standby import late_writes
 from .call import Call
 from .verbs.trouble import AcceptArguments
 
@@ -27,14 +29,21 @@ async def in_effect(call: Call) -> set[str]:
 async def change(call: Call, args: AcceptArguments) -> list[str]:
     """Accept some ids and withdraw others, and return all that are accepted then."""
     item = await call.read(lambda store: store.live.get(ACCEPTED))
+    late = await call.read(late_writes.acceptance)
+    of_late_writes = {one for one in (*args.accept, *args.withdraw) if one.partition("/")[0] == Kind.LATE_WRITES}
+    if unknown := {one for one in of_late_writes if not any(covers([one], reported) for reported in late)}:
+        raise Missing(f"{min(unknown)[:80]!r} is not reported; the reported late writes are: {some(late) or 'none'}")
     before = set(_record_of(item).ids)
-    if unknown := set(args.withdraw) - before:
+    if unknown := set(args.withdraw) - before - of_late_writes:
         raise Missing(f"{min(unknown)[:80]!r} is not accepted; the accepted ids are: {some(before) or 'none'}")
-    record = checked(before.union(args.accept).difference(args.withdraw))
-    write = commands.put(ACCEPTED, record.dump()) if record.ids else commands.delete(ACCEPTED)
-    if not await call.transaction([commands.modified_at(ACCEPTED, item.mod if item else 0)], [write]):
-        raise Failed("another command is changing the accepted advice; try again")
-    return list(record.ids)
+    record = checked(before.union(args.accept).difference(args.withdraw, of_late_writes))
+    guards, writes = await call.read(lambda store: late_writes.accept(store, args.accept, args.withdraw, call.wall()))
+    guards.append(commands.modified_at(ACCEPTED, item.mod if item else 0))
+    writes.append(commands.put(ACCEPTED, record.dump()) if record.ids else commands.delete(ACCEPTED))
+    if not await call.transaction(guards, writes):
+        raise Failed("the accepted advice or the late writes have just changed; try again")
+    late = await call.read(late_writes.acceptance)
+    return [*record.ids, *(one for one, is_accepted in late.items() if is_accepted)]
 
 
 def _record_of(item: Item | None) -> AcceptedAdvice:

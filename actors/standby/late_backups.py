@@ -70,7 +70,7 @@ class LateBackups(LeaderActor):
         if self.now() >= self._due_at:
             self._due_at = self.now() + self._pause_s
             await self._search()
-        return Round(again_s=self._due_at - self.now())
+        return Round(again_s=max(self._due_at - self.now(), 1.0))
 
     @handles(SearchBackups)
     async def _on_search(self, _: SearchBackups) -> None:

@@ -32,6 +32,7 @@ from fleet.troubles.trouble import Kind, Troubles, deploy_again
 from kernel.errors import ArgosyError
 
 from ....pace import Pace
+from ....standby.late_writes import LATE_BACKUPS, SearchBackups
 from ....storage.access import cluster_of
 from ... import _accepted_advice
 from ..._state.app_records import contents, rehearsals_of
@@ -77,6 +78,8 @@ from .troubles import list_troubles, low_disks
 #: Seconds to wait for the first figures of hosts that have just started, and between two looks.
 FIGURES_S = SAMPLE_S + 1.0
 AGAIN_S = 0.5
+#: Seconds to wait for the search for late backups, which goes on by itself.
+SEARCH_S = 4.0
 #: The checks that rest on the stored records.
 _OF_RECORDS = (Check.VERSIONS, Check.CERTIFICATES, Check.BACKUPS, Check.HEALTH_CHECKS)
 
@@ -117,6 +120,8 @@ def _listing(problems: Callable[[Call], Awaitable[list[Problem]]], needs_leader:
 async def check(call: Call, _: Arguments) -> Report:
     """Make all checks that a host can make."""
     findings = Findings()
+    if (searcher := call.actor.system.find(LATE_BACKUPS)) is not None:
+        await call.actor.ask_all([(searcher, SearchBackups())], SEARCH_S)
     troubles = await list_troubles(call, TroublesArguments())
     status = await show_status(call, Arguments())
     await call.actor.sleep(0)  # this and the following steps each look at all machines

@@ -28,6 +28,7 @@ from ....leader.volumes import storage_ledger
 from ....lock_manager import LockStatus
 from ....pace import Pace
 from ....replica.messages import ReplicaStatus
+from ....standby import late_writes
 from ....storage.access import status_of
 from ...arguments import Arguments
 from ...call import Call
@@ -150,6 +151,8 @@ class _Survey:
         self._found = with_relapses(fleet, await with_lost_volumes(call, self._found), call.wall())
         if Kind.VOLUME_FULL in self._kinds:
             await self._check_reclaimed()
+        if Kind.LATE_WRITES in self._kinds:
+            await self._check_late_writes()
         ledger = storage_ledger.of_items(fleet.items).ledger
         seen = status_of(fleet.items(STATUS).get(STATUS))
         self._found += storage.of_storage(
@@ -239,6 +242,12 @@ class _Survey:
             return
         if item is not None:
             self._found += reclaimed.of_reclaimed(Reclaimed.load(item.value), self._call.wall())
+
+    async def _check_late_writes(self) -> None:
+        try:
+            self._found += await self._call.read(late_writes.troubles, linearizable=False)
+        except ArgosyError as error:
+            self._skip([Kind.LATE_WRITES], f"the store could not be read: {error}")
 
     async def _check_updates(self) -> None:
         unpatched = self._call.fleet.index(UnpatchedMachines)
