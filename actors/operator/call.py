@@ -33,6 +33,7 @@ from transport.router import Router
 from ..pace import Pace
 from ..ports import Ports
 from ..replica.messages import NO_LEADER, TIMED_OUT, Propose, Query, ReplicaError, ReplicaStatus, Status
+from ..replica.state import Replica
 from ..store_client import StoreClient
 from .access import ADMINISTRATOR, Forbidden, Principal
 from .arguments import Arguments
@@ -174,6 +175,14 @@ class Call:
                 if not is_transient or self.actor.now() >= self._reads_deadline:
                     raise
             await self.actor.sleep(_REPEAT_READ_S)
+
+    def read_last_known[T](self, function: Callable[[Store], T]) -> T:
+        """Like :meth:`read` without a quorum, but also on a host that has not reached a leader since its start."""
+        replica: Replica | None = self.actor.raft_ref.view
+        if replica is None or not replica.is_up:
+            raise ReplicaError(NO_LEADER, "this host is still reading its copy of the store; try again")
+        replica.check_quarantine()
+        return function(replica.store)
 
     def repeat_reads_until(self, deadline: float) -> None:
         """Repeat this command's further reads until ``deadline`` if no quorum confirms them in time.
