@@ -66,6 +66,9 @@ ADVICE = {
     ),
     "no-storage": Advice(Cost.OUTAGE, "Applications have data, and replicated storage is not enabled."),
     "not-replicated": Advice(Cost.OUTAGE, "An application's volume is neither replicated nor explicitly local."),
+    "standby-behind": Advice(
+        Cost.OUTAGE, "[A standby's copy](backups.md#copies-on-a-standby) has been missing or outdated for an hour."
+    ),
     "obstacle": Advice(Cost.OUTAGE, "An application has [an obstacle](faults.md#what-still-depends-on-one-machine)."),
     "standby-image": Advice(Cost.OUTAGE, "The standby of the only voter cannot get an image that a takeover needs."),
     "site-labels": Advice(Cost.OUTAGE, "Machines that are far apart do not have different site labels."),

@@ -60,6 +60,7 @@ from ...troubles import (
     shared_data,
     shared_names,
     slow_checks,
+    standby_copies,
     survival,
     volatile_paths,
 )
@@ -356,6 +357,7 @@ async def _check_units(call: Call, findings: Findings) -> None:
     unsafe, unknown = await precautions.with_unsafe_backup(call, services)
     findings.made(Check.BACKUPS, problems + unsafe)
     await _backup_schedules.check(call, findings, services.backups)
+    await standby_copies.check(call, findings)
     await cluster_backups.check(call, findings, services.scheduled)
     findings.miss(await production.missing(call, services, lacks_backups=bool(problems)))
     for service in list(unknown):  # A reboot erases a machine's record of the run, but the cluster has its end.
