@@ -27,17 +27,18 @@ from .displacements import Origins, volume_excuses
 from .examiner import Examiner
 from .held_applications import newest_contents
 from .serviced_machines import ServicedMachines
+from .takeovers import with_takeover
 
 #: The most units of a route that are searched for one that a drain has displaced.
 _SERVERS_MAX = 50
 
 
 async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trouble]) -> list[Trouble]:
-    """Return the troubles with ``is_planned`` and ``sites``, and those of routes with their causes."""
+    """Return the troubles with ``is_planned`` and ``sites``, and those of routes and takeovers with their causes."""
     fleet = call.fleet
     blocked_since = fleet.index(BlockedWrites).since()
     if not troubles:
-        return []
+        return with_takeover(fleet, [])
     pace = Pace(call.actor)
     machines, returned = await fleet.index(ServicedMachines).find(pace)
     origins = Origins(fleet, pace)
@@ -84,10 +85,11 @@ async def with_circumstances(call: Call, examiner: Examiner, troubles: list[Trou
         joining_members=_joining_members(fleet),
     )
     found = planned.marked(troubles, work)
-    return [
+    found = [
         replace(trouble, sites=sites.get(trouble.app, ())) if _may_affect_sites(trouble) else trouble
         for trouble in ingress.with_causes(found)
     ]
+    return with_takeover(fleet, found)
 
 
 def _joining_members(fleet: FleetMirror) -> list[str]:

@@ -13,6 +13,7 @@ from ...pace import Pace
 from ...replica.window import Window
 from ...stored_units import unit_record
 from .._state.app_records import contents
+from .._state.takeovers import takeover_of
 from ..call import Call
 from ..fleet_mirror import FleetMirror
 
@@ -28,6 +29,8 @@ async def stopped_services(call: Call) -> list[Problem]:
     for app in sorted(name_in(APPS, key) for key in fleet.items(APPS)):
         record = fleet.find(AppRecord, APPS, app)
         if record is None or record.deployment is not None or key_of(CLONES, app) in fleet.items(CLONES):
+            continue
+        if takeover_of(fleet, app) is not None:
             continue
         for name, part in contents(fleet, app, record.current).parts.items():
             if not part.is_job and (problem := _problem(fleet, app, name, part)):

@@ -23,8 +23,8 @@ def _trouble(takeover: Takeover, group: Group) -> Trouble:
     name = group.name
     state = "stays stopped after" if group.is_held else "is down during"
     return Trouble(
-        id=id_of(Kind.UNIT_UNPLACED, "takeover", name),
-        kind=Kind.UNIT_UNPLACED,
+        id=id_of(Kind.ROUTE_DOWN, "takeover", name),
+        kind=Kind.ROUTE_DOWN,
         severity=Severity.CRITICAL,
         subject=Subject.APP if group.release else Subject.UNIT,
         name=name,
@@ -34,5 +34,4 @@ def _trouble(takeover: Takeover, group: Group) -> Trouble:
         since=takeover.ordered_at,
         remedy="Then continue the takeover" if group.is_held else "Follow the takeover",
         fix=COMMAND,
-        is_planned=not group.is_held,
     )
