@@ -170,7 +170,7 @@ class _Planner:
         places = {(one, home) for one in volumes for home in self._homes.get(one, ()) if home != self._here}
         for volume, machine in sorted({(self._outermost(one, home), home) for one, home in places}):
             obstacle = ""
-            forget = f"run 'argosy volume forget {volume} --machine {self._known.copies[volume, machine].machine}'"
+            forget = f"run 'argosy volume forget {volume} {self._known.copies[volume, machine].machine}'"
             if volume in pins:
                 paths = sorted({path for one in specs if volume in one.volumes for path in host_paths.mounted_by(one)})
                 obstacle = (

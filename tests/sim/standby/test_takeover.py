@@ -80,7 +80,7 @@ def test_what_has_a_backup_returns_and_the_rest_stays_stopped_with_its_reason(se
     assert site.fleet.data["m2"]["idle.rows"].endswith(b"saved") and "blog.rows" not in site.fleet.data["m2"]
     assert "argosy volume forget blog.rows" in site.ask("app.status", {"name": "blog"})["detail"]
 
-    site.ok("volume", "forget", "blog.rows", "--yes")
+    site.ok("volume", "forget", "blog.rows")
     assert servers.retry()["blog"].stage is Stage.DONE
     assert servers.data("blog") == {ROWS: ""}
     site.ok("app", "remove", "paths", "--yes")
