@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import time
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
 from actors.operator.verbs import identity as identity_verbs
+from actors.operator.verbs.identity import Authorities, JoinArguments
 from fleet import window
 from fleet.version import UNNAMED, VERSION
+from fleet.volumes.returned import Return
 from kernel import presence
 from kernel.errors import BadRequest
 from transport import tls
@@ -51,7 +54,38 @@ class _Token:
 
 
 def join_cluster(config: HostConfig, folder: Path) -> Membership:
-    """Join through the first of the addresses at ``--join`` whose voter admits this host."""
+    """Make an empty data directory that of a member."""
+    membership, _ = request_admission(config, folder)
+    settle(config, folder, membership)
+    return membership
+
+
+def settle(config: HostConfig, folder: Path, membership: Membership) -> None:
+    """Record an admission in the data directory that has its certificate."""
+    membership.save(folder)
+    save_name(folder, config.name if membership.role == AGENT else "")
+    (folder / "identity" / "host.csr").unlink(missing_ok=True)
+
+
+def clusters_at(config: HostConfig, seconds: float) -> tuple[str, list[str]]:
+    """Return the id of the token's cluster, and those that it has replaced; raises :class:`HostError`."""
+    token = _Token.parse(config.token)
+    reasons = []
+    for address in config.join:
+        try:
+            answer = _authority_at(address, token, seconds, with_replaced=True)
+        except (UnreachableError, ClientTimeout, RemoteError) as error:
+            reasons.append(str(error))
+        else:
+            return answer.cluster, answer.replaced
+    raise HostError(f"--join: {'; '.join(reasons)}")
+
+
+def request_admission(config: HostConfig, folder: Path, returns: Return | None = None) -> tuple[Membership, list[str]]:
+    """Get a certificate from the first voter at ``--join`` that admits this host.
+
+    Also return the volumes that keep their names on a machine that ``returns``.
+    """
     token = _Token.parse(config.token)
     request = _signing_request(folder / "identity")
     until = time.monotonic() + JOIN_S
@@ -60,7 +94,7 @@ def join_cluster(config: HostConfig, folder: Path) -> Membership:
         may_wait = False
         for address in config.join:
             try:
-                return _join_at(address, config, folder, token, request)
+                return _join_at(address, config, folder, token, request, returns)
             except (UnreachableError, ClientTimeout, RemoteError) as error:
                 if isinstance(error, RemoteError) and error.code == BadRequest.code:
                     raise HostError(f"--join: {error}") from None
@@ -84,14 +118,16 @@ def _signing_request(identity_dir: Path) -> bytes:
     return kept.read_bytes()
 
 
-def _join_at(address: str, config: HostConfig, folder: Path, token: _Token, request: bytes) -> Membership:
+def _join_at(
+    address: str, config: HostConfig, folder: Path, token: _Token, request: bytes, returns: Return | None
+) -> tuple[Membership, list[str]]:
     identity_dir = folder / "identity"
-    tls.write_private(identity_dir / "ca.crt", _authority_at(address, token))
+    tls.write_private(identity_dir / "ca.crt", _authority_at(address, token, AUTHORITY_S).certificate)
     guest = Client([address], Credentials(identity_dir / "ca.crt"), guest=True)
     name, transport, url = config.member
     wanted_role = config.role if config.role == AGENT else ""
-    join = identity_verbs.JOIN(
-        token=token.secret, name=name, address=transport, url=url, request=request, role=wanted_role
+    join = identity_verbs.JOIN.of(
+        JoinArguments(token.secret, name, transport, url, request, wanted_role, returns=returns)
     )
     admission = guest.ask(join, ADMIT_S)
     guest.close()
@@ -100,25 +136,24 @@ def _join_at(address: str, config: HostConfig, folder: Path, token: _Token, requ
     membership = Membership(
         admission["machine"], admission["cluster"], True, role == "voter", admission["members"], role
     )
-    membership.save(folder)
-    save_name(folder, name if role == AGENT else "")
-    (identity_dir / "host.csr").unlink()
-    return membership
+    return membership, admission.get("staying", [])
 
 
-def _authority_at(address: str, token: _Token) -> bytes:
+def _authority_at(address: str, token: _Token, seconds: float, with_replaced: bool = False) -> Authorities:
     """The certificate of a cluster's authority, fetched without TLS and compared with the token."""
     from transport import ca
 
     client = Client([address], Credentials(), guest=True)
-    answer = client.ask(identity_verbs.AUTHORITY(), AUTHORITY_S)
-    client.close()
-    if refusal := window.refusal_to_install(VERSION, {address: answer.get("version", UNNAMED)}):
+    with closing(client):
+        answer = identity_verbs.AUTHORITY.read(
+            client.ask(identity_verbs.AUTHORITY(with_replaced=with_replaced), seconds)
+        )
+    if refusal := window.refusal_to_install(VERSION, {address: answer.version or UNNAMED}):
         raise UnreachableError(refusal)
     try:  # encoded again, as the digest covers it: parsers of PEM differ in what they ignore
-        authority = b"".join(ca.split(answer["certificate"]))
+        answer.certificate = b"".join(ca.split(answer.certificate))
     except tls.IdentityError as error:
         raise UnreachableError(f"{address}: {error}") from None
-    if tls.fingerprint(authority) != token.authority:
+    if tls.fingerprint(answer.certificate) != token.authority:
         raise UnreachableError(f"{address}: --token: the cluster at --join is not the one this token is for")
-    return authority
+    return answer

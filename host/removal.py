@@ -65,9 +65,8 @@ class Removal:
         _stop([file.name for file in _unit_files() if not file.name.startswith(_STORAGE_UNITS)])
 
     def remove_containers(self) -> None:
-        """Also their networks; the containers of other hosts and of the operator stay."""
-        is_absent = self._engine.startswith("unix://") and not os.path.exists(self._engine.removeprefix("unix://"))
-        if self._membership is None or is_absent:
+        """The containers of other hosts and of the operator stay."""
+        if self._membership is None or not self._has_engine():
             return
         with closing(docker.APIClient(self._engine, version="auto", timeout=_ENGINE_S)) as engine:
 
@@ -81,12 +80,21 @@ class Removal:
             with ThreadPoolExecutor(8) as threads:
                 list(threads.map(remove, own))
             _say(f"Docker keeps its images, and the data of volumes in {engine.info()['DockerRootDir']}/volumes")
+
+    def remove_networks(self) -> None:
+        """Those of the engine that Argosy has created."""
+        if self._membership is None or not self._has_engine():
+            return
+        with closing(docker.APIClient(self._engine, version="auto", timeout=_ENGINE_S)) as engine:
             cluster = self._membership.cluster
             first = read_lineage(self._folder, cluster).first_cluster(self._membership.machine, cluster)
             for network in engine.networks():
                 is_stand_in = network["Name"].startswith(f"argosy-{first[:8]}-")
                 if is_stand_in or engine_network.LABEL in (network["Labels"] or {}):
                     engine.remove_network(network["Id"])
+
+    def _has_engine(self) -> bool:
+        return not self._engine.startswith("unix://") or os.path.exists(self._engine.removeprefix("unix://"))
 
     def unmount_volumes(self) -> None:
         """Their last writes need the network, and perhaps this machine's servers."""
@@ -197,6 +205,7 @@ def main() -> int:
         removal.stop_host,
         removal.stop_units,
         removal.remove_containers,
+        removal.remove_networks,
         removal.unmount_volumes,
         removal.end_processes,
         removal.remove_interfaces,

@@ -14,13 +14,21 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from fleet import programs
 from fleet.cluster.firewall_commands import FirewallKind
-from fleet.cluster.user_data import RECOMMENDED_PACKAGES, Command, Invitation, install_command, network_installation
+from fleet.cluster.user_data import (
+    RECOMMENDED_PACKAGES,
+    SETTINGS,
+    Command,
+    Invitation,
+    install_command,
+    network_installation,
+)
 from fleet.storage.packages import PACKAGES
 from fleet.unitfile.execution import SEARCH_PATH
+from kernel.documents import dump_toml, load_toml
 from kernel.host_port import split_host_port
 from transport import tls
 from transport.local import MACHINE_SOCKET
@@ -78,6 +86,8 @@ say "glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null | cut -d. -f2)"
 say "free=$(df -Pk /opt / 2>/dev/null | awk 'NR == 2 { print $4 }')"
 sockets=$(ss -Hltn 2>/dev/null) && say "ports=$(echo "$sockets" | awk '{ sub(/.*:/, "", $4); printf "%s ", $4 }')"
 { test -e "$data/host.json" || sudo -n test -e "$data/host.json"; } 2>/dev/null && say joined
+member=$({ cat "$data/host.json" || sudo -n cat "$data/host.json"; } 2>/dev/null)
+for key in cluster role; do say "$key=$(echo "$member" | sed -nE 's/.*"'$key'": *"([^"]*)".*/\\1/p')"; done
 exit 0
 """
 #: Takes an address, its host and its port for each connection to try, and prints the addresses that fail.
@@ -112,6 +122,8 @@ class RemoteFacts:
     accepted: frozenset[str] = frozenset()  # the ports that rules of iptables open, such as 22/tcp
     interfaces: tuple[tuple[str, str], ...] = ()  # each global address, after the name of its interface
     version: str = ""  # of Argosy's package, as dpkg writes it
+    cluster: str = ""  # the id of the one that it belongs to,
+    role: str = ""  # and as what
 
     @property
     def firewall(self) -> FirewallKind | None:
@@ -174,6 +186,8 @@ class Remote:
             accepted=frozenset(values.get("accepted", "").split()),
             interfaces=tuple(_INTERFACE.findall(values.get("interfaces", ""))),
             version=values.get("version", ""),
+            cluster=values.get("cluster", ""),
+            role=values.get("role", ""),
         )
 
     def versions(self) -> dict[str, str]:
@@ -298,6 +312,25 @@ def start(remote: Remote, invitation: Invitation | None) -> None:
     for service in invitation.services():
         remote.call(("systemctl", "enable", service))
         remote.call(("systemctl", "restart", service))  # it may run with the settings of an earlier attempt
+
+
+def read_settings(remote: Remote) -> dict[str, Any]:
+    """Return the content of its host's configuration file."""
+    output = remote.call(("sh", "-c", 'sed "s/^/argosy: /" "$1" && echo', "sh", SETTINGS))
+    try:
+        return load_toml("\n".join(_marked(output)))
+    except ValueError as error:
+        raise AddError(f"{remote.destination}: {SETTINGS}: {error}") from None
+
+
+def rejoin(remote: Remote, invitation: Invitation) -> None:
+    """Restart the host of a replaced cluster with its own settings, and with the token that makes it rejoin."""
+    settings = read_settings(remote) | {"join": invitation.members, "token": invitation.token}
+    settings.pop("bootstrap", None)
+    remote.write(f"{SETTINGS}.new", dump_toml(settings).encode())
+    remote.call(("mv", f"{SETTINGS}.new", SETTINGS))
+    remote.call(("systemctl", "enable", "argosy"))
+    remote.call(("systemctl", "restart", "argosy"))
 
 
 def fetch_context(remote: Remote, path: Path, seconds: float) -> None:

@@ -22,6 +22,7 @@ class FormerVolume(Record, frozen=True):
     since: float  # seconds since 1970
     was_restored: bool = False  # a backup or a copy has taken its place, not an empty volume
     is_set_aside: bool = False  # until then, its machine has the data under the former name
+    is_returned: bool = False  # its machine has brought it from a cluster that this one has replaced
 
 
 #: The id and the name under which 0.3.0 sees the replicated storage as a machine.

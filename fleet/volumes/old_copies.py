@@ -16,12 +16,19 @@ _STEM_CHARS_MAX = 34
 
 
 def of(volume: str, copy: VolumeCopy, now: float, was_restored: bool = False) -> tuple[str, VolumeCopy]:
-    """The name and the record that replace those of a copy, like ``shop.redis-1-data-20260102-030405-1a2b3c``."""
-    application, dot, own = volume.partition(".") if "." in volume else ("", "", volume)
+    """The name and the record that replace those of a copy."""
+    former = FormerVolume(volume, copy.units, round(now, 3), was_restored)
+    return name_of(volume, now), VolumeCopy(copy.machine, (), former=former)
+
+
+def name_of(volume: str, now: float) -> str:
+    """A name like ``shop.redis-1-data-20260102-030405-1a2b3c``.  That of a state directory is in the same folder."""
+    owner, separator, own = volume.rpartition("/") if volume.startswith("/") else volume.partition(".")
+    if not separator:
+        owner, own = "", volume
     stem = re.sub(r"[^a-z0-9]+", "-", own.lower())[:_STEM_CHARS_MAX].strip("-")
     distinct = hashlib.sha256(volume.encode()).hexdigest()[:6]
-    name = f"{application}{dot}{stem}-{datetime.fromtimestamp(now, UTC):%Y%m%d-%H%M%S}-{distinct}"
-    return name, VolumeCopy(copy.machine, (), former=FormerVolume(volume, copy.units, round(now, 3), was_restored))
+    return f"{owner}{separator}{stem}-{datetime.fromtimestamp(now, UTC):%Y%m%d-%H%M%S}-{distinct}"
 
 
 def origin(copy: VolumeCopy | None) -> FormerVolume | None:

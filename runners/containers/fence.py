@@ -34,6 +34,19 @@ _UNGUARDED_S_MAX = 3.0
 _GUARD = Path(__file__).parents[1] / "container_guard.py"
 
 
+def end_guard(base: Path) -> None:
+    """Kill the guard of a machine that has no containers left, and is about to get another id."""
+    with suppress(FileNotFoundError, ProcessLookupError, ValueError):
+        if pid := _guard_of(base):
+            os.kill(pid, signal.SIGKILL)
+
+
+def _guard_of(base: Path) -> int:
+    """Return the process that the lock file names, or 0 if that is not the guard."""
+    pid = int((base / LOCK_FILE).read_text())
+    return pid if bytes(base / "lease") in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0") else 0
+
+
 def _is_held(path: Path) -> bool:
     """Whether another process holds the lock of a file."""
     try:
@@ -154,8 +167,7 @@ class ContainerFence:
     def _find_guard(self) -> None:
         """Note the guard's process.  For a moment after its start, the lock file still names its predecessor."""
         with suppress(OSError, ValueError):
-            pid = int((self._base / LOCK_FILE).read_text())
-            if bytes(self._base / "lease") in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
+            if pid := _guard_of(self._base):
                 self._guard = pid, start_time(pid)
                 self._seconds_without_guard()
 

@@ -142,20 +142,12 @@ class ResolverKeeper:
         return True
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        with self._control_path() as path:
+        with _control_path(self._folder) as path:
             return await asyncio.open_unix_connection(path, limit=REPORT_BYTES_MAX)
 
     def _retire(self) -> Sockets:
-        with self._control_path() as path:
+        with _control_path(self._folder) as path:
             return retire(path, SILENCE_S_MAX)
-
-    @contextlib.contextmanager
-    def _control_path(self) -> Iterator[str]:
-        folder = os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:  # the path of a socket is limited to 107 bytes
-            yield f"/proc/self/fd/{folder}/{SOCKET_FILE}"
-        finally:
-            os.close(folder)
 
     async def _activate(self) -> None:
         """Hold the sockets until the resolver is needed, and start it; returns early if the settings change."""
@@ -195,6 +187,22 @@ class ResolverKeeper:
             raise NetworkError(f"it could not be started: {error}") from None
         if status:
             raise NetworkError(f"it did not start: {complaint or f'exit status {status}'}")
+
+
+@contextlib.contextmanager
+def _control_path(folder: Path) -> Iterator[str]:
+    opened = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:  # the path of a socket is limited to 107 bytes
+        yield f"/proc/self/fd/{opened}/{SOCKET_FILE}"
+    finally:
+        os.close(opened)
+
+
+def end_resolver(base: Path) -> None:
+    """Make the resolver of the machine with this directory exit, if one runs.  It blocks."""
+    with contextlib.suppress(FileNotFoundError, ConnectionRefusedError), _control_path(base / "names") as path:
+        for held in retire(path, SILENCE_S_MAX).values():
+            held.close()
 
 
 def make_folder(folder: Path) -> None:

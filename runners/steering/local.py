@@ -80,6 +80,10 @@ class HostAddresses(LocalAddresses):
     def run_command(self, election: Election, machine: str, secret: bytes, done: Done) -> None:
         in_thread(lambda: self._run_alone(election, machine, secret), done)
 
+    def drop_all(self) -> None:
+        """Remove the addresses that Argosy has added.  It blocks."""
+        self._accept(())
+
     def _inspect(self, election: Election | None) -> list[str]:
         own = [
             ip_interface((assigned.local, assigned.prefixlen))

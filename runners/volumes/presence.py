@@ -148,6 +148,11 @@ def has_disappeared(base: Path, volume: str) -> bool:
     return (seen := _read(base / FILE).get(volume)) is not None and seen.is_gone
 
 
+def seen_volumes(base: Path) -> list[str]:
+    """Return the volumes that the host with this directory has seen on its machine."""
+    return list(_read(base / FILE))
+
+
 def _read(file: Path) -> dict[str, _Seen]:
     try:
         return msgspec.json.decode(file.read_bytes(), type=dict[str, _Seen])

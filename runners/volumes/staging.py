@@ -108,6 +108,14 @@ class Staging:
         """Open the complete data."""
         return self.entry(_READY)
 
+    def kept(self) -> AbstractContextManager[int]:
+        """Open the data that the switch has replaced."""
+        return self.entry(_REPLACED)
+
+    def release_kept(self, name: str, parent: int) -> None:
+        """Make that data a directory elsewhere on its disk, which must be missing or empty."""
+        _move(_REPLACED, self.folder, name, parent)
+
     def seal(self, part: str) -> None:
         """Mark an attempt as complete, once its data is on the disk."""
         if not self.is_complete:

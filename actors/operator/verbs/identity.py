@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec import UNSET, Struct, UnsetType
 
+from fleet.volumes.returned import Return
+
 from ..arguments import Arguments
 from ..verb import Verb
 
@@ -25,6 +27,7 @@ class JoinArguments(Arguments, frozen=True):
     request: bytes
     role: str = ""
     machine: str | UnsetType = UNSET  # the id that a machine of an earlier version has chosen
+    returns: Return | None = None  # if it was a member of a cluster that this one has replaced
 
 
 class CertificateArguments(Arguments, frozen=True):
@@ -42,12 +45,19 @@ class ServerArguments(Arguments, frozen=True):
     names: list[str]
 
 
+class AuthorityArguments(Arguments, frozen=True):
+    """``with_replaced``: also name the clusters that this one has replaced, which only a host with the store knows."""
+
+    with_replaced: bool = False
+
+
 class Authorities(Struct):
     """The certificates that a new machine is to trust, in PEM."""
 
     certificate: bytes
     cluster: str = ""
     version: str = ""
+    replaced: list[str] = []  # the ids that the cluster had before its recoveries
 
 
 class IssuedToken(Struct):
@@ -59,7 +69,7 @@ class IssuedToken(Struct):
 
 TOKEN = Verb("cluster.token", TokenArguments).answering(IssuedToken)
 JOIN = Verb("join", JoinArguments)
-AUTHORITY = Verb("authority", Arguments).answering(Authorities)
+AUTHORITY = Verb("authority", AuthorityArguments).answering(Authorities)
 AUTHORITY_KEYS = Verb("authority.keys", CertificateArguments)
 RENEW = Verb("certificate.renew", CertificateArguments)
 SERVER = Verb("certificate.server", ServerArguments)

@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Operation
-from brain.store import Store
+from brain.store import Store, prefix_end
 from fleet.cluster import server_names
 from fleet.cluster._standby import servers
+from fleet.cluster.lineage import Lineage
 from fleet.records import AGENTS, REMOVED, TOKENS, AgentRecord, JoinToken, key_of
 from fleet.version import VERSION
 from kernel._defects import report_if_defect
@@ -23,10 +24,18 @@ from transport.identity import CannotSignError
 from transport.tls import IdentityError, fingerprint
 
 from ....replica.messages import ChangeConfig, ReplicaStatus
+from ....standby.late_writes import lineage_in
 from ...access import granted_in, of_certificate
-from ...arguments import Arguments
 from ...call import Authority, Call
-from ...verbs.identity import CertificateArguments, JoinArguments, ServerArguments, TokenArguments
+from ...verbs.identity import (
+    Authorities,
+    AuthorityArguments,
+    CertificateArguments,
+    JoinArguments,
+    ServerArguments,
+    TokenArguments,
+)
+from ._returns import check_return, record_return
 
 #: Shortest and longest time that a join token is valid, in seconds.
 TOKEN_S_MIN = 60
@@ -50,9 +59,12 @@ def _signing_authority(call: Call) -> Authority:
     return authority
 
 
-def show_authority(call: Call, _: Arguments) -> dict[str, bytes | str]:
-    """The certificates that a new machine is to trust, in PEM."""
-    return {"certificate": _authority(call).certificates, "cluster": call.host.cluster, "version": VERSION}
+async def show_authority(call: Call, args: AuthorityArguments) -> Authorities:
+    """The certificates that a new machine is to trust, in PEM.  It needs no quorum."""
+    certificates = _authority(call).certificates
+    cluster = call.host.cluster
+    lineage = await call.read(lineage_in, linearizable=False) if args.with_replaced else Lineage()
+    return Authorities(certificates, cluster, VERSION, lineage.of(cluster).ids(cluster)[1:])
 
 
 # -- joining -------------------------------------------------------------------------------------------
@@ -88,6 +100,7 @@ class Joined(Struct):
     cluster: str
     role: str
     members: dict[str, str]
+    staying: list[str] = []  # of a machine that returns: the volumes that keep their names
 
 
 async def join(call: Call, args: JoinArguments) -> Joined:
@@ -102,7 +115,8 @@ async def join(call: Call, args: JoinArguments) -> Joined:
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}", args.name):
         raise BadRequest(f"--name {args.name!r}: use only letters, digits, '.' and '-'")
     key = key_of(TOKENS, ident)
-    new_id = call.host.ports.rng.token()
+    request = _digest(args.request)
+    new_id = await call.read(lambda store: _admitted_with(store, request)) or call.host.ports.rng.token()
 
     def read(store: Store) -> tuple[JoinToken | None, int, bool]:
         item = store.live.get(key)
@@ -112,12 +126,14 @@ async def join(call: Call, args: JoinArguments) -> Joined:
         return token, item.mod, key_of(REMOVED, token.machine) in store.live
 
     token, revision, is_removed = await call.read(read)
-    used = _used(token, secret, args.role, _digest(args.request), new_id)
+    used = _used(token, secret, args.role, request, new_id)
     if is_removed:
         raise BadRequest("--token: the machine that it admitted was removed; 'argosy cluster token' makes another")
     if any(known.name == args.name and machine != used.machine for machine, known in call.fleet.machines().items()):
         raise BadRequest(f"--name {args.name}: another machine has this name")
     _check_unique(await call.status(), used, args)
+    if args.returns is not None:
+        await check_return(call, args.returns)
     try:  # before anything changes: a wrong request uses up no token, and adds no member that never comes
         certificate = authority.sign(args.request, used.machine, AGENT if used.role == "agent" else MACHINE)
     except IdentityError as error:
@@ -130,7 +146,17 @@ async def join(call: Call, args: JoinArguments) -> Joined:
             raise BadRequest("--token: it was used by another machine at the same time")
     if used.role != "agent":
         await _add_learner(call, used.machine, (args.name, args.address, args.url))
-    return await _welcome(call, used, certificate)
+    joined = await _welcome(call, used, certificate)
+    if args.returns is not None:
+        joined.staying = await record_return(call, args.returns, used.machine, args.name, used.role == "agent")
+    return joined
+
+
+def _admitted_with(store: Store, request: str) -> str:
+    """Return the machine that another token has admitted with this request: it was interrupted, and got a new token."""
+    tokens = (JoinToken.load(item.value) for _, item in store.range(TOKENS, prefix_end(TOKENS)))
+    machines = (token.machine for token in tokens if token.request == request)
+    return next((machine for machine in machines if key_of(REMOVED, machine) not in store.live), "")
 
 
 def _check_unique(status: ReplicaStatus, token: JoinToken, args: JoinArguments) -> None:

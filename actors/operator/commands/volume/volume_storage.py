@@ -9,7 +9,7 @@ from fleet.apps import maintenance
 from fleet.apps import storage_choices as choices
 from fleet.apps import volume_conversions as conversions
 from fleet.conflicts import Kind, Request
-from fleet.records import VOLUMES, key_of
+from fleet.records import VOLUMES, VolumeCopy, key_of
 from fleet.sizes import format_size
 from fleet.storage import pressure, snapshots
 from fleet.storage.ledger import Ledger
@@ -185,9 +185,16 @@ async def mounting_units(call: Call, volume: str) -> list[str]:
 
 
 async def delete(call: Call, args: VolumeArguments) -> None:
-    """Mark a replicated volume that no unit mounts as deleted. Its data and snapshots are removed afterwards."""
+    """Mark a replicated volume that no unit mounts as deleted. Its data and snapshots are removed afterwards.
+
+    An old copy is deleted at once.
+    """
     fleet = call.fleet
     volume = args.volume
+    for (name, machine), copy in all_copies(fleet).items():
+        if name == volume and args.machine in ("", machine, copy.machine) and old_copies.origin(copy):
+            await _delete_old_copy(call, volume, machine, copy)
+            return
     if users := await mounting_units(call, volume):
         raise Failed(f"volume {volume} was not deleted, because {users[0]} uses it")
     ledger, _ = await call.read(storage_ledger.read)
@@ -197,6 +204,12 @@ async def delete(call: Call, args: VolumeArguments) -> None:
     writes = [commands.delete(key_of(VOLUMES, home, volume)) for name, home in all_copies(fleet) if name == volume]
     writes.append(storage_ledger.put_volume(volume, replace(record, state=VolumeState.DELETING)))
     await commit_change(call, volume, [commands.compare(key, "value", "=", record.dump()), *admission.guards], writes)
+
+
+async def _delete_old_copy(call: Call, volume: str, machine: str, copy: VolumeCopy) -> None:
+    if old_copies.former_name(copy):
+        raise Failed(f"volume {volume} was not deleted, because {copy.machine} has not set it aside yet")
+    await delete_local(call, volume, machine)
 
 
 async def list_snapshots(call: Call, args: VolumeArguments) -> list[SnapshotRow]:

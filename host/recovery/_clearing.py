@@ -1,0 +1,74 @@
+"""Ends all that a machine still runs for a cluster that has been replaced.  It deletes no data, and can be repeated."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+from pathlib import Path
+
+import docker
+import uvloop
+
+from fleet.ingress.address import Address
+from fleet.network.port import NetworkError
+from fleet.steering.ports import SteeringError
+from kernel import presence
+from kernel.replicated import StorageError
+from runners.containers import engine_networks
+from runners.containers.fence import end_guard
+from runners.machine.clock import RealRng
+from runners.network.resolver_keeper import end_resolver
+from runners.steering.local import HostAddresses
+from transport.handshake import MACHINE, Hello
+from transport.identities import HostNet
+
+from ..config import HostConfig
+from ..membership import HostError, Membership
+from ..ports import HostPorts
+from ..removal import Removal
+from ._takeover import stop_leftovers
+
+
+def clear_machine(config: HostConfig, folder: Path, former: Membership) -> None:
+    """Raises :class:`HostError` or ``OSError`` if anything may be left."""
+    removal = Removal(folder, config.engine, former)
+    try:
+        uvloop.run(_stop_units(config, folder, former, removal))
+        removal.remove_containers()
+        end_guard(folder)
+        end_resolver(folder)
+        HostAddresses(folder, (Address.parse(config.ingress_http), Address.parse(config.ingress_https))).drop_all()
+        engine_networks.remove_all(folder)
+        if presence.exists(folder / "network" / "plan.json"):  # Otherwise another host may manage the network.
+            removal.remove_networks()
+            removal.remove_interfaces()
+            removal.remove_firewall_rules()
+        removal.delete_shipped_files()
+    except (
+        docker.errors.DockerException,
+        NetworkError,
+        SteeringError,
+        StorageError,
+        subprocess.SubprocessError,
+    ) as error:
+        raise OSError(str(error)) from None
+
+
+async def _stop_units(config: HostConfig, folder: Path, former: Membership, removal: Removal) -> None:
+    """The storage's servers outlast the mounts, and those outlast the other units."""
+    owner = HostPorts(config, folder, former, lambda: None)
+    try:
+        rng = RealRng()
+        own = Hello(former.cluster, former.machine, "", MACHINE, 0)
+        ports = owner.for_actors(rng, HostNet(asyncio.get_running_loop(), own, rng.below, (None, None)), None)
+        left = await stop_leftovers(ports, config.name)
+        if not left:
+            await asyncio.to_thread(removal.unmount_volumes)
+            left = await stop_leftovers(ports, config.name, with_storage=True)
+        if left:
+            raise HostError(f"{', '.join(sorted(left)[:20])} could not be stopped; reboot this machine to rejoin")
+        for runner in filter(None, (ports.processes, ports.containers)):
+            for unit in runner.existing():
+                runner.forget(unit)
+    finally:
+        owner.close()
