@@ -108,13 +108,16 @@ class Removal:
                     volumes.detach(record.volume, force=True)
 
     def end_processes(self) -> None:
-        """Ceph's servers, the children of units, and the helpers that outlive a host."""
+        """Ceph's servers, and the children of units."""
         _stop([file.name for file in _unit_files()])
-        for group in (paths.SLICE, _SERVICE):
-            _systemctl("kill", "--signal=KILL", group)
+        _systemctl("kill", "--signal=KILL", paths.SLICE)
         _systemctl("stop", paths.SLICE)
         for file in _unit_files():
             file.unlink()
+
+    def end_helpers(self) -> None:
+        """Those that outlive a host."""
+        _systemctl("kill", "--signal=KILL", _SERVICE)
         _systemctl("reset-failed", _SERVICE)
 
     def remove_interfaces(self) -> None:
@@ -208,6 +211,7 @@ def main() -> int:
         removal.remove_networks,
         removal.unmount_volumes,
         removal.end_processes,
+        removal.end_helpers,
         removal.remove_interfaces,
         removal.remove_firewall_rules,
         removal.delete_runtime_files,

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
 from ..records import FormerVolume, VolumeOperation
 from ..volumes import kept
-from .report import Check, Problem
+from .report import Check, Problem, some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
 
@@ -43,3 +45,15 @@ def left_by_restore(restore: VolumeOperation) -> Problem:
         fix=kept.forget_command(restore),
         details=argosy("volume", "snapshots", restore.volume),
     )
+
+
+def about_returned(copies: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Name the data that machines have from before a recovery.  ``copies``: the names of a machine and a volume."""
+    by_machine: dict[str, list[str]] = {}
+    for machine, volume in copies:
+        by_machine.setdefault(machine, []).append(volume)
+    for machine, volumes in sorted(by_machine.items()):
+        yield (
+            f"{machine} keeps data from before it rejoined in {some(sorted(volumes))}; "
+            "'argosy volume forget --delete NAME' deletes such a copy"
+        )

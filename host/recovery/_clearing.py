@@ -18,6 +18,7 @@ from runners.containers import engine_networks
 from runners.containers.fence import end_guard
 from runners.machine.clock import RealRng
 from runners.network.resolver_keeper import end_resolver
+from runners.processes.supervisor import SYSTEMD
 from runners.steering.local import HostAddresses
 from transport.handshake import MACHINE, Hello
 from transport.identities import HostNet
@@ -33,7 +34,8 @@ def clear_machine(config: HostConfig, folder: Path, former: Membership) -> None:
     """Raises :class:`HostError` or ``OSError`` if anything may be left."""
     removal = Removal(folder, config.engine, former)
     try:
-        uvloop.run(_stop_units(config, folder, former, removal))
+        if uvloop.run(_stop_units(config, folder, former, removal)) == SYSTEMD:
+            removal.end_processes()
         removal.remove_containers()
         end_guard(folder)
         end_resolver(folder)
@@ -54,21 +56,22 @@ def clear_machine(config: HostConfig, folder: Path, former: Membership) -> None:
         raise OSError(str(error)) from None
 
 
-async def _stop_units(config: HostConfig, folder: Path, former: Membership, removal: Removal) -> None:
-    """The storage's servers outlast the mounts, and those outlast the other units."""
+async def _stop_units(config: HostConfig, folder: Path, former: Membership, removal: Removal) -> str:
+    """Return their supervisor.  The storage's servers outlast the mounts, and those outlast the other units."""
     owner = HostPorts(config, folder, former, lambda: None)
     try:
         rng = RealRng()
         own = Hello(former.cluster, former.machine, "", MACHINE, 0)
         ports = owner.for_actors(rng, HostNet(asyncio.get_running_loop(), own, rng.below, (None, None)), None)
-        left = await stop_leftovers(ports, config.name)
+        left, _ = await stop_leftovers(ports, config.name)
         if not left:
             await asyncio.to_thread(removal.unmount_volumes)
-            left = await stop_leftovers(ports, config.name, with_storage=True)
+            left, _ = await stop_leftovers(ports, config.name, with_storage=True)
         if left:
             raise HostError(f"{', '.join(sorted(left)[:20])} could not be stopped; reboot this machine to rejoin")
         for runner in filter(None, (ports.processes, ports.containers)):
             for unit in runner.existing():
                 runner.forget(unit)
+        return owner.supervisor
     finally:
         owner.close()

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from fleet.apps.project import scoped
 from fleet.records import STORAGE_ID, VOLUMES, VolumeCopy, VolumeOperation, key_of, name_in, names_in
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from fleet.volumes import _emptying, kept, usage
+from fleet.volumes import _emptying, kept, old_copies, usage
 from kernel.errors import BadRequest, Failed, Missing
 from kernel.ports import Volumes
 
@@ -119,3 +119,10 @@ def left_copies(fleet: FleetMirror) -> list[VolumeOperation]:
     operations = inventory.volume_operations(fleet.items)
     found = kept.left_copies(operations, fleet.machines()) if operations else []
     return [one for one in found if key_of(VOLUMES, one.source, one.volume) not in fleet.items(VOLUMES)]
+
+
+def returned_copies(fleet: FleetMirror) -> Iterator[tuple[str, str]]:
+    """Yield the machine's name and their own for the old copies that machines have brought from a replaced cluster."""
+    for key, item in fleet.items(VOLUMES).items():
+        if b'"is_returned":true' in item.value and old_copies.origin(copy := VolumeCopy.load(item.value)):
+            yield copy.machine, names_in(VOLUMES, key)[1]

@@ -18,7 +18,7 @@ from ...call import Call
 
 
 async def check_return(call: Call, claim: Return) -> None:
-    """Raise :class:`BadRequest` unless the machine is of a cluster that this one has replaced, and names valid volumes."""
+    """Raise :class:`BadRequest` unless this cluster has replaced the machine's, and the volumes are valid."""
     status = await call.status()
     is_member = claim.machine in (*status.voters, *status.learners, *call.fleet.machines())
     replaced = (await call.read(lineage_in)).of(call.host.cluster).ids(call.host.cluster)[1:]

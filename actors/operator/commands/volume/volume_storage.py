@@ -47,7 +47,7 @@ from ...verbs.volume import (
 from . import path_conversions
 from .volume_operations import begin_operation, draft_operation, draft_replicated, require_mounter
 from .volume_restores import choose_snapshot, kept_of, snapshots_of
-from .volumes import commit_change
+from .volumes import commit_change, delete_local
 
 #: Seconds for which a resize waits for its outcome.  A later failure is reported as a trouble.
 _GROW_S = 8.0
