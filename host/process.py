@@ -40,6 +40,7 @@ from .ports import HostPorts, keyring_file
 from .recovery._takeover import TakeoverWatch, step_aside, stop_leftovers
 from .recovery.keeper import LineageKeeper
 from .recovery.orders import ORDER_FILE, HostOrders, carry_out_order
+from .recovery.rejoin import note_token, rejoin_if_replaced
 from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units
 from .store_only import StoreOnly
@@ -115,6 +116,7 @@ class HostProcess(StoreProcess):
             left = await stop_leftovers(ports, self.config.name)
             self._close_ports()
             raise takeover.error(left)
+        note_token(self.config, self.folder)
         if unsealing is not None and presence.exists(keyring_path(self.folder)):  # a new host does not wait
             await unsealing
         dispatcher = LoopDispatcher(self._loop)
@@ -222,6 +224,8 @@ def run(config: HostConfig) -> int:
             )
         with reserved_ports(config):
             membership = found_cluster(config, folder) if config.bootstrap else join_cluster(config, folder)
+    else:
+        rejoin_if_replaced(config, folder, membership)
     IdentityGuard(config, folder, membership).check()
     has_order = presence.exists(folder / ORDER_FILE)
     dropped_order = carry_out_order(folder, membership)

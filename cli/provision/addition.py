@@ -15,6 +15,7 @@ import click
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import machine as machine_verbs
+from actors.operator.verbs import volume as volume_verbs
 from fleet import programs, window
 from fleet.cluster._standby import servers
 from fleet.cluster.firewall_commands import FirewallKind, open_ports
@@ -27,7 +28,7 @@ from transport.context import Context
 from transport.errors import RemoteError
 
 from ..session import ClientSession, default_context
-from . import addresses, ssh_install
+from . import addresses, returns, ssh_install
 from .join_tokens import invite_remote
 from .local_cluster import is_made_default
 from .package import ARCHITECTURES, GLIBC_MINOR, describe, package_for
@@ -49,6 +50,8 @@ _UNCHECKED = {
     "free_mib": "'df' fails, so the free space in /opt",
     "ports": "'ss' fails, so the use of ports by other programs",
 }
+#: The first version whose host can rejoin.
+_REJOINS_SINCE = "0.12.0"
 _RUNNING = ("ready", "quarantined", "draining", "drained")
 
 
@@ -74,6 +77,7 @@ class Target:
     facts: RemoteFacts
     public_address: str = ""  # with --public, if it is behind NAT
     private_address: str = ""  # with --private-interface
+    is_replaced: bool = False  # it belongs to a cluster that this one has replaced
 
     @property
     def address(self) -> str:
@@ -82,13 +86,14 @@ class Target:
 
     @property
     def is_member(self) -> bool:
-        """Whether it belonged to a cluster before this command."""
-        return "joined" in self.facts.found
+        """Whether it belonged to a cluster before this command, and stays in that."""
+        return "joined" in self.facts.found and not self.is_replaced
 
     @property
     def has_argosy(self) -> bool:
-        """Whether a whole installation was there before this command."""
-        return "installed" in self.facts.found
+        """Whether a whole installation was there before this command, and can do what is needed."""
+        is_too_old = self.is_replaced and sort_key(release_of(self.facts.version) or VERSION) < sort_key(_REJOINS_SINCE)
+        return "installed" in self.facts.found and not is_too_old
 
     def addressed(self, invitation: Invitation) -> Invitation:
         """The settings of a host that listens on the chosen interface, or else where ssh has reached it."""
@@ -108,6 +113,8 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
     context = Path(session.context) if session.context else default_context()
     with ExitStack() as connections:
         targets = _probe([connections.enter_context(Remote(one)) for one in dict.fromkeys(destinations)], wanted)
+        if not wanted.bootstrap:
+            targets = _recognized(session, targets)
         founder = targets[0] if wanted.bootstrap else None
         if founder is not None and not founder.is_member:
             _refuse([*founding_problems(targets, wanted, context)])
@@ -133,6 +140,20 @@ def add_machines(session: ClientSession, destinations: Sequence[str], wanted: Wa
         _remember_addresses(session, targets, wanted, context)
         session.learn_voters()  # The next command may be the takeover by a new standby.
     return [target.facts.name for target in targets]
+
+
+def _recognized(session: ClientSession, targets: list[Target]) -> list[Target]:
+    """Mark the machines that a recovery has left behind, and refuse the members of any other cluster."""
+    if not any(target.facts.cluster for target in targets) or (own := returns.lineage_of(session)) is None:
+        return targets
+    foreign = (target for target in targets if target.facts.cluster not in ("", own.cluster, *own.replaced))
+    _refuse([f"{target.remote.destination}: {returns.FOREIGN}" for target in foreign])
+    return [_returning(target) if target.facts.cluster in own.replaced else target for target in targets]
+
+
+def _returning(target: Target) -> Target:
+    name = ssh_install.read_settings(target.remote).get("name") or target.facts.name
+    return replace(target, facts=replace(target.facts, name=name), is_replaced=True)
 
 
 def _require_own_host(session: ClientSession) -> None:
@@ -308,7 +329,11 @@ def _start(session: ClientSession, targets: list[Target], wanted: Wanted, contex
         _await_ready(session, targets[0])
     starts = []
     for target in targets[1:] if wanted.bootstrap else targets:
-        if not target.is_member:
+        if target.is_replaced:
+            target.report(returns.ANNOUNCEMENT)
+            invitation = invite_remote(session, target.facts.role or "voter", TOKEN_S, {})
+            starts.append(partial(ssh_install.rejoin, target.remote, invitation))
+        elif not target.is_member:
             target.report("joining")
             invitation = invite_remote(session, wanted.settings.role, TOKEN_S, wanted.settings.metadata)
             invitation = replace(invitation, wireguard=wanted.settings.wireguard)
@@ -318,6 +343,9 @@ def _start(session: ClientSession, targets: list[Target], wanted: Wanted, contex
     _on_all(starts)
     for target in targets:
         _await_ready(session, target)
+        if target.is_replaced:
+            for line in returns.about_old_data(session.fetch(volume_verbs.LIST.query()), target.facts.name):
+                target.report(line)
 
 
 def _start_founder(session: ClientSession, founder: Target, wanted: Wanted, context: Path) -> None:
@@ -375,7 +403,8 @@ def _await_ready(session: ClientSession, target: Target) -> None:
         return any(row.name == target.facts.name and row.state in _RUNNING for row in rows)
 
     try:
-        ssh_install.await_ready(target.remote, is_ready, session.timeout)
+        seconds = session.timeout + (returns.REJOIN_S if target.is_replaced else 0)
+        ssh_install.await_ready(target.remote, is_ready, seconds)
     except AddError as late:
         raise AddError(f"{silence}{late}") from None
 
