@@ -39,6 +39,8 @@ _REMEDY = "'apt remove argosy' or a reboot ends everything that Argosy has start
 class StopLeftovers:
     """Ask to stop the units that have no supervisor.  Answer: :class:`Swept`."""
 
+    with_storage: bool = False  # also its servers
+
 
 class Swept(NamedTuple):
     """What has become of the units without a supervisor."""
@@ -55,16 +57,17 @@ class Sweeper(Actor):
         self._ports = ports
 
     @handles(StopLeftovers)
-    async def _on_stop_leftovers(self, _: StopLeftovers) -> Swept:
-        return await self._stop_unsupervised()
+    async def _on_stop_leftovers(self, message: StopLeftovers) -> Swept:
+        return await self._stop_unsupervised(message.with_storage)
 
-    async def _stop_unsupervised(self) -> Swept:
+    async def _stop_unsupervised(self, with_storage: bool = False) -> Swept:
         """Stop what an earlier host process has left.
 
         A host that starts after the removal cannot read its placements, so these units have no supervisors.
         """
         runners = [runner for runner in (self._ports.processes, self._ports.containers) if runner is not None]
-        found = [(runner, unit) for runner in runners for unit in runner.existing() if unit not in STORAGE_UNITS]
+        spared = () if with_storage else STORAGE_UNITS
+        found = [(runner, unit) for runner in runners for unit in runner.existing() if unit not in spared]
         leftovers = [_Leftover(self, runner, unit) for runner, unit in found if not supervisors_of(self.system, unit)]
         await self._await_end(leftovers, _UNKNOWN_STOP_S)
         for leftover in leftovers:

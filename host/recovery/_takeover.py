@@ -139,16 +139,16 @@ class TakeoverWatch:
         units = f"could not stop {', '.join(sorted(left)[:20])}" if left else "has stopped its units"
         return (HostError if left else _Replaced)(
             f"{name} has taken over with 'argosy cluster recover', so this host {units}, and starts nothing. Its "
-            "volumes are kept. Run 'systemctl disable --now argosy', and see docs/guides/recovery.md to join it again. "
+            "volumes are kept. To bring it back as the standby, run 'argosy machine add USER@HOST' for it. "
             f"To continue here instead, switch {name} off for good, delete {self._path}, and start the host"
         )
 
 
-async def stop_leftovers(ports: Ports, name: str) -> list[str]:
+async def stop_leftovers(ports: Ports, name: str, with_storage: bool = False) -> list[str]:
     """Stop the units of an earlier host process, with no other actor running."""
     system = System(name, {"loop": LoopDispatcher(asyncio.get_running_loop())}, lambda error: logger.error("%s", error))
     try:
-        swept: Swept = await ask(system.spawn(Sweeper, ports, name="sweeper"), StopLeftovers())
+        swept: Swept = await ask(system.spawn(Sweeper, ports, name="sweeper"), StopLeftovers(with_storage))
         return swept.left
     finally:
         system.stop()

@@ -130,9 +130,11 @@ def test_an_application_that_was_not_restored_continues_with_its_data(book: Gues
     assert old_copies(book, "h1") == kept
 
 
-def test_an_old_copy_can_be_deleted(book: Guestbook) -> None:
+def test_an_old_copy_can_be_exported_and_deleted(book: Guestbook) -> None:
     site = book.site
     name = old_copies(book, "h1")[0]["volume"]
+    book.argosy("volume", "backup", name, book.repository)
+    assert site.json("volume", "backups", name, book.repository)
     book.argosy("volume", "forget", "--delete", name)
     assert name not in site[1].ok("docker", "volume", "ls") + book.argosy("volume", "list")
     in_use = next(row["volume"] for row in site.json("volume", "list") if row["units"])
