@@ -19,7 +19,7 @@ ANNOUNCEMENT = (
     "it belongs to a cluster that this one has replaced; stopping its old services, keeping its old data, and joining "
     "it again with its settings"
 )
-FOREIGN = "it belongs to another cluster, which this one has not replaced; to reuse it, run 'apt purge argosy' there"
+FOREIGN = "it belongs to another cluster, which this one has not replaced; check --context, and the machine's name"
 
 
 def lineage_of(session: ClientSession) -> Authorities | None:

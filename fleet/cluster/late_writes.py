@@ -22,7 +22,7 @@ class Sighting(Struct, frozen=True):
     at: float
     volumes: tuple[str, ...] = ()  # those that it concerns; empty if that may be any
     is_backup: bool = False
-    kept_in: str = ""  # the folder on the machine to which its old volumes have been moved
+    kept_in: str = ""  # where its old volumes are kept, once it has rejoined
 
 
 class LateWrites(Record, frozen=True, omit_defaults=True):

@@ -16,6 +16,8 @@ from ....leader.scheduling import inventory
 from ....standby.late_writes import lineage_in, report
 from ...call import Call
 
+_KEPT_IN = "the old copies that 'argosy volume list' shows"
+
 
 async def check_return(call: Call, claim: Return) -> None:
     """Raise :class:`BadRequest` unless this cluster has replaced the machine's, and the volumes are valid."""
@@ -60,7 +62,9 @@ def _changes(
     staying = returned.staying(inherited)
     resumed = {volume for volume, copy in inherited.items() if old_copies.origin(copy) is None}
     given_up = (one for one in claim.found if not one.kept_by and one.volume not in resumed)
-    guards, steps = report(store, (Sighting(claim.machine, one.changed_at, (one.volume,)) for one in given_up))
+    guards, steps = report(
+        store, (Sighting(claim.machine, one.changed_at, (one.volume,), kept_in=_KEPT_IN) for one in given_up)
+    )
     records = dict(claim.new_copies(staying, name))
     for volume in sorted(inherited.keys() & former.keys()):
         key = key_of(VOLUMES, claim.machine, volume)
