@@ -133,7 +133,7 @@ def volume_show(session: ClientSession, name: str) -> Answer:
 @click.argument("name", shell_complete=complete.volumes)
 @click.argument("machine", required=False, shell_complete=complete.machines)
 @click.option(
-    "--delete", is_flag=True, help="Delete a replicated volume that no unit uses, with its data and snapshots."
+    "--delete", is_flag=True, help="Delete an old copy, or a replicated volume that no unit uses, with its data."
 )
 @answers
 @pass_session
@@ -146,7 +146,7 @@ def volume_forget(session: ClientSession, name: str, machine: str | None, delete
     NAME may also be a host path that is missing. The services that wait for it then start with an empty directory.
     """
     if delete:
-        session.call(volume_verbs.DELETE(volume=name))
+        session.call(volume_verbs.DELETE(volume=name, machine=machine or ""))
         return Answer({"volume": name, "machine": "", "units": []}, f"{name} is deleted")
     reply = session.fetch_reply(volume_verbs.FORGET.query(volume=name, machine=machine or ""))
     forgotten = reply.value

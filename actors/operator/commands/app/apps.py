@@ -31,7 +31,7 @@ from fleet.apps.remembered import REMEMBERED, REMEMBERED_MAX
 from fleet.backups import tasks
 from fleet.backups import volume_backups as backups
 from fleet.conflicts import Kind, Request
-from fleet.records import UNITS, VOLUMES, Desired, key_of, name_in
+from fleet.records import UNITS, Desired, key_of, name_in
 from fleet.unitfile import names
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
@@ -521,7 +521,7 @@ async def _delete_volumes(call: Call, args: RemoveArguments, own: list[str]) -> 
     for volume, machine in places:
         try:
             if machine:
-                await _delete_volume(call, volume, machine)
+                await volumes.delete_local(call, volume, machine)
             else:
                 await volume_storage.delete(call, volume_verbs.VolumeArguments(volume))
         except ArgosyError as error:
@@ -569,16 +569,3 @@ async def _end_volume_backups(call: Call, deleted: list[str], within: float) -> 
 def _repository(fleet: FleetMirror, unit: str) -> str:
     record = fleet.unit(unit)
     return without_password(backups.repository_in(record.content)) if record is not None else ""
-
-
-async def _delete_volume(call: Call, volume: str, machine: str) -> None:
-    fleet = call.fleet
-    key = key_of(VOLUMES, machine, volume)
-    copy = find_copy(fleet, volume, machine)[1]
-    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
-    if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:
-        raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it")
-    if not fleet.is_alive(machine):
-        raise Failed(f"volume {volume} was not deleted, because {copy.machine} is lost; repeat this when it is back")
-    await call.on(machine, volume_verbs.DELETE_HERE(volume), volumes.STEP_S)
-    await volumes.commit_change(call, volume, [], [commands.delete(key)])

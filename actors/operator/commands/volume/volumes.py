@@ -337,6 +337,20 @@ async def path_here(call: Call, args: VolumeArguments) -> str:
     return await with_volumes(call, lambda volumes: volumes.path(args.volume))
 
 
+async def delete_local(call: Call, volume: str, machine: str) -> None:
+    """Delete the data and the record of a local volume that no unit uses."""
+    fleet = call.fleet
+    key = key_of(VOLUMES, machine, volume)
+    copy = find_copy(fleet, volume, machine)[1]
+    admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
+    if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:
+        raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it")
+    if not fleet.is_alive(machine):
+        raise Failed(f"volume {volume} was not deleted, because {copy.machine} is lost; repeat this when it is back")
+    await call.on(machine, volume_verbs.DELETE_HERE(volume), STEP_S)
+    await commit_change(call, volume, [], [commands.delete(key)])
+
+
 async def delete_here(call: Call, args: VolumeArguments) -> None:
     """Delete the data of a volume."""
     await with_volumes(call, lambda volumes: volumes.delete(args.volume))
