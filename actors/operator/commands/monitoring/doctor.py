@@ -37,7 +37,7 @@ from ....storage.access import cluster_of
 from ... import _accepted_advice
 from ..._state.app_records import contents, rehearsals_of
 from ..._state.ingress import config_of
-from ..._state.volumes import left_copies
+from ..._state.volumes import left_copies, returned_copies
 from ...arguments import Arguments
 from ...call import Call
 from ...conditions import reach_of
@@ -328,6 +328,8 @@ async def _check_units(call: Call, findings: Findings) -> None:
     findings.add(
         [old_copies.left_by_restore(one) for one in left_copies(call.fleet) if call.fleet.is_alive(one.source)]
     )
+    for text in old_copies.about_returned(returned_copies(call.fleet)):
+        findings.note(Check.MACHINES, text)
     if call.fleet.items(CLUSTER):
         findings.made(Check.UNITS, await survival.unreplicated(call, findings.application))
     storage = cluster_of(call.fleet.items(CLUSTER).get(CLUSTER))
