@@ -116,7 +116,8 @@ async def join(call: Call, args: JoinArguments) -> Joined:
         raise BadRequest(f"--name {args.name!r}: use only letters, digits, '.' and '-'")
     key = key_of(TOKENS, ident)
     request = _digest(args.request)
-    new_id = await call.read(lambda store: _admitted_with(store, request)) or call.host.ports.rng.token()
+    earlier = await call.read(lambda store: _admitted_with(store, request)) if args.returns is not None else ""
+    new_id = earlier or call.host.ports.rng.token()
 
     def read(store: Store) -> tuple[JoinToken | None, int, bool]:
         item = store.live.get(key)
