@@ -115,6 +115,6 @@ def test_hosts_use_the_restic_of_their_package(architecture, processor, tmp_path
     assert process.require_restic() == str(path)
     about = subprocess.check_output(["readelf", "--file-header", "--dynamic", path], text=True)
     assert processor in about and all(map(OF_THE_SYSTEM.match, re.findall(r"\(NEEDED\).*\[(.+)\]", about)))
-    assert max(map(int, re.findall(rb"GLIBC_2\.(\d+)", files[OWN_RESTIC].content))) <= package.GLIBC_MINOR
+    assert max(map(int, re.findall(rb"GLIBC_2\.(\d+)", files[OWN_RESTIC].content)), default=0) <= package.GLIBC_MINOR
     if architecture == subprocess.getoutput("dpkg --print-architecture"):
         assert subprocess.check_output([process.program(), "version"], text=True).startswith("restic 0.18.")
