@@ -113,9 +113,10 @@ class HostProcess(StoreProcess):
         ports = self._ports(rng, keyring)
         if is_replaced:
             await self.net.close()
-            left = await stop_leftovers(ports, self.config.name)
+            swept = await stop_leftovers(ports, self.config.name)
             self._close_ports()
-            raise takeover.error(left)
+            await takeover.tell(swept)
+            raise takeover.error(swept.left)
         note_token(self.config, self.folder)
         if unsealing is not None and presence.exists(keyring_path(self.folder)):  # a new host does not wait
             await unsealing

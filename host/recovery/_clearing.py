@@ -63,10 +63,10 @@ async def _stop_units(config: HostConfig, folder: Path, former: Membership, remo
         rng = RealRng()
         own = Hello(former.cluster, former.machine, "", MACHINE, 0)
         ports = owner.for_actors(rng, HostNet(asyncio.get_running_loop(), own, rng.below, (None, None)), None)
-        left = await stop_leftovers(ports, config.name)
+        left, _ = await stop_leftovers(ports, config.name)
         if not left:
             await asyncio.to_thread(removal.unmount_volumes)
-            left = await stop_leftovers(ports, config.name, with_storage=True)
+            left, _ = await stop_leftovers(ports, config.name, with_storage=True)
         if left:
             raise HostError(f"{', '.join(sorted(left)[:20])} could not be stopped; reboot this machine to rejoin")
         for runner in filter(None, (ports.processes, ports.containers)):

@@ -144,12 +144,12 @@ class TakeoverWatch:
         )
 
 
-async def stop_leftovers(ports: Ports, name: str, with_storage: bool = False) -> list[str]:
+async def stop_leftovers(ports: Ports, name: str, with_storage: bool = False) -> Swept:
     """Stop the units of an earlier host process, with no other actor running."""
     system = System(name, {"loop": LoopDispatcher(asyncio.get_running_loop())}, lambda error: logger.error("%s", error))
     try:
         swept: Swept = await ask(system.spawn(Sweeper, ports, name="sweeper"), StopLeftovers(with_storage))
-        return swept.left
+        return swept
     finally:
         system.stop()
 
