@@ -18,7 +18,8 @@ from fleet._url_passwords import scrubbed
 from fleet.cluster._standby import heirs
 from fleet.records import key_of, name_in
 from fleet.standby.readiness import COPY_REPORTS, ROWS_MAX, UNSAVED, CopyReport, Readiness, readiness_of
-from fleet.standby.sources import Group, Source, is_outdated, with_room
+from fleet.standby.records import Source
+from fleet.standby.sources import Group, is_outdated, with_room
 from fleet.volumes.usage import contains
 from kernel._defects import report_if_defect
 from kernel.actor import Ref, handles

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from brain.store import Store
 from fleet._url_passwords import scrubbed
-from fleet.standby.sources import Group, Source, sources_of
+from fleet.standby.records import Source
+from fleet.standby.sources import Group, sources_of
 from kernel._defects import report_if_defect
 from kernel.backups import Repository, Snapshot
 from kernel.mailbox import Promise

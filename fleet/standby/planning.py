@@ -22,7 +22,7 @@ from ..volumes import host_paths
 from ..volumes.usage import Volumes, contains
 from ..wording import first_of
 from . import steps
-from .sources import Lack, Source
+from .records import Lack, Source
 from .takeover import COMMAND, Choices, Group, Plan, PlannedVolume, Return, Survivors
 
 #: The most names in one sentence.

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from ..records import Record
-from .sources import Lack, Source
+from .records import Lack, Source
 
 #: :class:`CopyReport` by the id of the standby.
 COPY_REPORTS = b"/_argosy/warm-copies/"

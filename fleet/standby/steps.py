@@ -25,7 +25,7 @@ from ..steering.records import DnsState, Holder
 from ..unitfile import names
 from ..volumes.usage import contains
 from ..wording import first_of
-from .sources import Lack, Source
+from .records import Lack, Source
 from .takeover import COMMAND, Choices, Group, Return, Stage, Takeover
 
 #: Seconds after which a unit or a route that does not work fails its group.  A start at work is waited for longer.

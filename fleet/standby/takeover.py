@@ -10,7 +10,7 @@ from enum import StrEnum
 from msgspec.structs import replace
 
 from ..records import Record
-from .sources import Source
+from .records import Source
 
 #: :class:`Takeover`, at exactly this key.  The recovery of the store writes it, and the leader completes it.
 TAKEOVER = b"/_argosy/takeover/"

@@ -9,7 +9,8 @@ from fleet.backups import catalog
 from fleet.backups.volume_backups import BEFORE_RESTORE, PAUSES_OFF
 from fleet.cluster.lineage import Lineage, Recovery
 from fleet.standby.readiness import readiness_of
-from fleet.standby.sources import Group, Holding, Lack, Source, is_outdated, sources_of, with_room
+from fleet.standby.records import Lack, Source
+from fleet.standby.sources import Group, Holding, is_outdated, sources_of, with_room
 from kernel.backups import DAMAGED, Snapshot
 from kernel.warm_copies import WarmCopy
 

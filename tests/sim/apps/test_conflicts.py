@@ -44,7 +44,7 @@ from fleet.records import (
     key_of,
 )
 from fleet.retirement.records import RETIREMENT
-from fleet.standby.sources import Source
+from fleet.standby.records import Source
 from fleet.standby.takeover import TAKEOVER, Group, Return, Takeover
 from fleet.steering.records import TOUR, Tour
 from fleet.storage.cluster import CLUSTER, Member, StorageCluster

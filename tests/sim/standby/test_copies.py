@@ -14,7 +14,7 @@ from actors.standby.messages import COPY_KEEPER, Survey
 from brain import commands
 from fleet.records import MACHINES, key_of
 from fleet.standby.readiness import COPY_REPORTS
-from fleet.standby.sources import Lack, Source
+from fleet.standby.records import Lack, Source
 from runners.sim.volumes import SimVolumes
 from runners.sim.warm_copies import SimWarmCopies
 

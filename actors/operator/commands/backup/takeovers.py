@@ -10,7 +10,7 @@ from fleet.cluster._standby import heirs
 from fleet.records import MACHINES, VOLUME_OPERATIONS, VolumeOperation
 from fleet.standby import planning, steps
 from fleet.standby.planning import LastKnown
-from fleet.standby.sources import Source
+from fleet.standby.records import Source
 from fleet.standby.takeover import TAKEOVER, Group, Plan, Progress, Row, Stage, Takeover
 from fleet.volumes import operations
 from kernel.errors import Failed, Missing
