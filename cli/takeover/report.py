@@ -44,7 +44,7 @@ def plan_lines(plan: Plan, choices: Choices) -> list[str]:
 
 def _fate(volume: PlannedVolume, choices: Choices) -> str:
     if volume.obstacle:
-        return f"{'has survived, and ' * volume.has_survived}cannot be restored: {volume.obstacle}"
+        return f"{'has survived, and ' if volume.has_survived else ''}cannot be restored: {volume.obstacle}"
     if volume.has_survived and (choices.survivors is Survivors.KEEP or not volume.backup):
         return "has survived, and keeps its data"
     if volume.is_only_copy:
