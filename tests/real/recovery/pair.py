@@ -86,7 +86,7 @@ class Pair(Guestbook):
         site = self.site
         site.prepare(1, 2)
         site.found(1)
-        site.ok("access", "grant", "sam", "--role", "admin", "--out", str(self.context))
+        site.ok("access", "grant", "sam", "--role", "administrator", "--out", str(self.context))
         self.argosy("network", "enable", "--mode", "routes")
         self.argosy("ingress", "enable")
         secrets = {"restic-password": "made-up", "s3-access-key-id": s3.KEY, "s3-secret-access-key": s3.SECRET}
