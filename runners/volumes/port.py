@@ -329,7 +329,8 @@ class MachineVolumes:
             with staging.entry(part) as folder:
                 target = f"{path_of(staging.folder)}/{part}"
                 saved = layout.of_snapshot(backup)
-                cache = self.warm_copies and self.warm_copies.lend(volume, staging, folder, repository, fetch.check)
+                copies = self.warm_copies
+                cache = copies.lend(volume, staging, folder, repository, fetch.check) if copies else None
                 keep_going = partial(fetch.keep_going, folder)
                 restic.restore(repository, backup.id, target, keep_going, saved, self._base, cache)
                 _set_root(folder, backup.root, staging)
