@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import random
@@ -32,10 +33,6 @@ services:
     volumes: [photos:/photos]
 volumes:
   photos:
-"""
-#: Prints one digest of the uploads' names, owners, modes, times and contents.
-_DIGEST = """
-cd /photos && { find . -type f -printf '%p %U %m %T@\\n'; find . -type f -exec cksum {} +; } | sort | sha256sum
 """
 
 
@@ -133,7 +130,7 @@ class Pair(Guestbook):
 
     def upload(self, count: int) -> None:
         """Add files that do not compress."""
-        photos = self.site.process_of("guestbook-web") / "root/photos"
+        photos = self._photos()
         for number in range(self._uploads, self._uploads + count):
             path = photos / str(number // 500) / f"{number}.jpg"
             path.parent.mkdir(exist_ok=True)
@@ -142,10 +139,17 @@ class Pair(Guestbook):
         self._uploads += count
 
     def uploads(self) -> str:
-        """Return a digest of all uploads."""
-        done = self.site.inside("guestbook-web", "sh", "-ec", _DIGEST, seconds=RELEASE_S)
-        assert (done.returncode, done.stderr) == (0, "")
-        return done.stdout
+        """Return a digest of the names, owners, modes, times and contents of all uploads."""
+        photos = self._photos()
+        digest = hashlib.sha256()
+        for path in sorted(path for path in photos.rglob("*") if path.is_file()):
+            info = path.stat()
+            digest.update(f"{path.relative_to(photos)} {info.st_uid} {info.st_mode} {info.st_mtime_ns}".encode())
+            digest.update(path.read_bytes())
+        return digest.hexdigest()
+
+    def _photos(self) -> Path:
+        return self.site.process_of("guestbook-web") / "root/photos"
 
     def entries(self) -> set[int] | None:
         """Ask the site once."""
