@@ -237,8 +237,3 @@ def run(config: HostConfig) -> int:
         aside = resync(config, folder, membership)
         logger.warning("the old state was moved to %s; the store is rebuilt from the other members", aside)
     return serve_process(config, lambda: HostProcess(config, folder, membership, dropped_order=dropped_order))
-
-
-def serve(config: HostConfig, folder: Path, membership: Membership, store_only: StoreOnly | None = None) -> int:
-    """Run a host whose directory is locked and whose membership is known; returns the exit status."""
-    return serve_process(config, lambda: HostProcess(config, folder, membership, store_only))

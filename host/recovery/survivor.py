@@ -27,6 +27,7 @@ from fleet.storage.volumes import CLIENTS, REPLICATED, Clients, ReplicatedVolume
 from runners.ceph.servers.last_copy import LastCopy
 from runners.fence import LeaseFile
 from runners.storage.lineage import read_lineage, write_lineage
+from runners.volumes.copy_shelf import Shelf
 from transport import tls
 
 from ..membership import HostError, Membership, lock_directory
@@ -207,6 +208,7 @@ class Survivor:
         write_lineage(self._folder, self._lineage.confirmed() if is_confirmed else self._lineage)
         if self._refusal:
             return Recovered(revision, revision, len(store.live), "")
+        Shelf(self._folder).protect()
         store.apply(store.log_time_ms, commands.put(LINEAGE, self._lineage.dump()))
         cluster = self._lineage.recoveries[-1].new_cluster
         return replace(start_over(self._folder, self._membership, store, self._info, cluster, writes), was=revision)

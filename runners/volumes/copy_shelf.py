@@ -23,6 +23,7 @@ from typing import IO
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from fleet import _disk_limits
 from kernel.atomic_file import write_atomically
@@ -47,6 +48,7 @@ class Shelved(Struct, frozen=True, omit_defaults=True):
     root: str = ""  # the owner and mode of the top directory, as in the backup's tag
     attributes: dict[bytes, bytes] | None = None  # its extended ones, if the backup has recorded them
     lent_to: str = ""  # the staging directory that got links to its files
+    is_protected: bool = False  # Its volume is lost, so it never gives way.
 
     @property
     def files(self) -> Path:
@@ -117,6 +119,11 @@ class Shelf:
         if not self.read():
             delete(self.cache)
 
+    def protect(self) -> None:
+        """Keep the finished copies from giving way.  After a recovery, each may be all that is left of a volume."""
+        if finished := {volume: replace(one, is_protected=True) for volume, one in self.read().items() if one.copy}:
+            self.write({**finished})
+
     def give_way(self, is_short: Callable[[Path], bool], spared: str = "") -> list[str]:
         """Delete what is on the disks for which ``is_short``, and return the volumes that have lost their copies.
 
@@ -126,7 +133,8 @@ class Shelf:
         def in_the_way() -> Iterator[tuple[str, Shelved]]:
             for volume, entry in sorted(self.read().items(), key=lambda pair: pair[1].rank):
                 folder = Path(entry.folder)
-                if volume != spared and not entry.is_lent and folder.is_dir() and is_short(folder):
+                is_needed = volume == spared or entry.is_lent or entry.is_protected
+                if not is_needed and folder.is_dir() and is_short(folder):
                     yield volume, entry
 
         gone = []

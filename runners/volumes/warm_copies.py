@@ -108,7 +108,7 @@ class MachineWarmCopies(WarmCopies):
         for copy in wanted:
             entry = known.get(copy.volume) or self.shelf.add(copy.volume, self._locator.surroundings(copy.volume))
             if entry.copy is not None and entry.copy.snapshot == copy.snapshot:
-                updated[copy.volume] = replace(entry, copy=replace(copy, size=entry.copy.size))
+                updated[copy.volume] = replace(entry, copy=replace(copy, size=entry.copy.size), is_protected=False)
                 continue
             if entry.is_lent:
                 raise VolumeError(f"a restore is using the copy of {copy.volume}")

@@ -20,6 +20,7 @@ from ...waiting import wait_until
 from .. import s3
 from ..apps.project import RELEASE_S, Project
 from ..cluster import argosy_command, environment
+from ..network.machine import Machine
 from .guestbook import NEVER, Guestbook, Servers, servers
 
 GUIDE = ROOT / "docs/guides/two-servers.md"
@@ -42,6 +43,11 @@ class _Servers(Servers):
     def _where(self) -> tuple[str, str]:
         own = self.folder / "workstation.toml"
         return (str(own), self.address(self.asked)) if own.exists() else super()._where()
+
+    def container(self, unit: str) -> tuple[Machine, str]:
+        """Look only on the server with the vote, because a replaced one may still run the unit."""
+        listing = ("docker", "ps", "--quiet", f"--filter=label=argosy.unit={unit}.service")
+        return self[self.asked], wait_until(f"a container of {unit}", lambda: self[self.asked].ok(*listing).strip())
 
     def _start_engine(self, number: int) -> None:
         self[number].ok("sh", "-c", f"{restic.mount_command(restic.CURRENT)} && mount --make-shared /run")

@@ -277,6 +277,15 @@ def test_an_update_is_in_nobodys_way(standby: Standby, tmp_path: Path, monkeypat
     assert not standby.copies.shelf.cache.exists()
 
 
+def test_the_copy_of_a_lost_volume_does_not_give_way(standby: Standby) -> None:
+    (standby.source(A) / "rows").write_text("rows")
+    standby.update(backup := standby.back_up(A))
+    standby.copies.shelf.protect()
+    assert standby.copies.give_way(2**60) == []
+    standby.update(backup)  # The machine is a standby again.
+    assert standby.copies.give_way(2**60) == [A]
+
+
 def test_an_old_restic_keeps_no_copy_and_restores_in_full(standby: Standby, monkeypatch: pytest.MonkeyPatch) -> None:
     (standby.source(A) / "old").write_text("old")
     standby.update(standby.back_up(A))
