@@ -43,27 +43,19 @@ from .recovery.orders import ORDER_FILE, HostOrders, carry_out_order
 from .recovery.rejoin import note_token, rejoin_if_replaced
 from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units
-from .store_only import StoreOnly
 from .system_check import SystemCheck
 
 logger = logging.getLogger("argosy.host")
 
 
 class HostProcess(StoreProcess):
-    """The running host; with ``store_only`` a member of the store and its API, without units."""
+    """The running host."""
 
     _host_ports: HostPorts | None = None
 
-    def __init__(
-        self,
-        config: HostConfig,
-        folder: Path,
-        membership: Membership,
-        store_only: StoreOnly | None = None,
-        dropped_order: str = "",
-    ) -> None:
+    def __init__(self, config: HostConfig, folder: Path, membership: Membership, dropped_order: str = "") -> None:
         """``dropped_order`` says why this start has not carried out an order to take over."""
-        super().__init__(config, folder, membership, store_only)
+        super().__init__(config, folder, membership)
         self._orders = HostOrders(folder, membership, self._restart_for_order, dropped_order)
         self._system_check = SystemCheck()
 
@@ -99,9 +91,6 @@ class HostProcess(StoreProcess):
 
     async def start(self) -> None:
         """Open the listeners and start the actors; raises :class:`HostError`."""
-        if self._store_only is not None:
-            await super().start()
-            return
         addresses = listen_addresses(self.config)
         self._client_tls = client_tls(self.config, self.folder)
         keyring = None if self._is_agent else keyring_file(self.config, self.folder)

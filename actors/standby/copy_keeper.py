@@ -1,6 +1,7 @@
 """Keeps a copy of each local volume of a cluster's only voter on its standby, as of the newest backup.
 
-It reads only this host's own store, and no other machine waits for it. See docs/decisions/backups.md.
+It reads only this host's own store, and no other machine waits for it.
+See docs/decisions/backups.md#a-standby-deletes-a-copy-only-on-evidence.
 """
 
 from __future__ import annotations

@@ -20,6 +20,9 @@ CLAIMS = {
     "or systemd unit": "real/systemd/test_systemd_units.py::test_the_tests_of_this_file_pass_where_systemd_runs_units",
     "Argosy decides which machine runs each service": _COMPOSE,
     "keeps it running": "real/faults/test_kill.py::test_units_outlive_their_host_process",
+    "takes over with one command": (
+        "real/recovery/test_takeover_command.py::test_the_site_answers_when_the_command_ends"
+    ),
     "moves them when a server fails": "real/faults/test_power.py::test_power_cut[leader]",
     "a database moves too and keeps every commit": (
         f"{_PROJECTS}a_database_keeps_its_commits_when_its_machine_loses_power"

@@ -80,7 +80,6 @@ def test_a_lost_quorum(book: Guestbook) -> None:
     book.on_first_machine(*confirmation)
     site.start(1)
     wait_until("the floating address", lambda: holder(book) == "h1")
-    (site.folder / "h2").rename(book.safe / "argosy.old")
     site.power_on(2, "--join", site.address(1), "--token", site.token("--role", "agent"))
     wait_until("the machine", lambda: sorted(site.ready()) == ["h1", "h2"])
     wait_until("its copy of the lineage", (site.folder / "h2/lineage.json").exists)
