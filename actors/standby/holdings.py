@@ -9,7 +9,7 @@ from contextlib import suppress
 from brain.store import Store, prefix_end
 from fleet.apps.clones.records import CLONES
 from fleet.apps.data_jobs import release_backup_unit
-from fleet.apps.records import APPS, owner_of
+from fleet.apps.records import APPS, AppRecord, owner_of
 from fleet.backups._history import HISTORIES, BackupHistory
 from fleet.backups._known_repositories import key_of_address
 from fleet.backups.storage import path_volumes
@@ -29,7 +29,7 @@ from fleet.records import (
     key_of,
     names_in,
 )
-from fleet.standby.sources import Group, Holding
+from fleet.standby.sources import Group, Holding, rewinds_of
 from fleet.unitfile import parser
 from fleet.unitfile.container.mounts import PATH_VOLUME
 from fleet.unitfile.spec import UnitSpec
@@ -78,6 +78,8 @@ def _group(store: Store, name: str, application: str, holdings: list[Holding], r
     keys = [key_of(DONE, service) for service in services]
     keys += [key_of(SECRETS, secret) for address in group.repositories for secret in secrets_of(address)]
     group = group._replace(revision=max((store.live[key].mod for key in keys if key in store.live), default=0))
+    if repository and (item := store.live.get(key_of(APPS, application))) is not None:
+        group = group._replace(rewinds=tuple(rewinds_of(AppRecord.load(item.value))))
     if (item := store.live.get(key_of(HISTORIES, application))) is not None:
         history = BackupHistory.load(item.value)
         if history.repository == key_of_address(repository).decode():

@@ -1,12 +1,13 @@
 """Chooses the backup from which each local volume would return after a takeover.  Pure.
 
 The rules are those of ``app restore`` and ``volume restore``. Where these ask whether to take the newest backup or the
-last safe one, this takes the safe one, and says so.
+last safe one, this takes the safe one, and says so. It also passes over data that the user has discarded since.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+import math
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -15,6 +16,7 @@ from kernel.backups import Snapshot
 from kernel.warm_copies import WarmCopy
 
 from .._url_passwords import without_password
+from ..apps.records import AppRecord
 from ..backups import catalog
 from ..backups import volume_backups as backups
 from ..sizes import format_size
@@ -33,6 +35,24 @@ class Holding(NamedTuple):
     exclusion: str = ""  # why no backup can hold it
 
 
+class Rewind(NamedTuple):
+    """A restore or a data rollback, which has given an application earlier data."""
+
+    time: float
+    backup: str  # the id of the one that has that data, if there is one
+    data_time: float | None = None  # of that data, if the store tells it
+
+
+def rewinds_of(app: AppRecord) -> Iterator[Rewind]:
+    """Yield those in an application's history, the newest first."""
+    releases = {release.number: release for release in app.releases}
+    for release in reversed(app.releases):
+        if release.backup:
+            yield Rewind(release.began, release.backup)
+        elif not release.failure and (undone := releases.get(release.undoes)) is not None:
+            yield Rewind(release.began, undone.backed_up, undone.began)
+
+
 class Group(NamedTuple):
     """The local volumes of one application, or a volume outside applications."""
 
@@ -42,6 +62,7 @@ class Group(NamedTuple):
     repository: str = ""  # of the application's backups
     recorded_time: float = 0.0  # of the data in the newest safe backup that the store remembers there
     revision: int = 0  # It grows when a backup ends, and when the credentials change.
+    rewinds: tuple[Rewind, ...] = ()
 
     @property
     def repositories(self) -> list[str]:
@@ -54,7 +75,7 @@ class Group(NamedTuple):
 
     def has_news(self, earlier: Group) -> bool:
         """Return whether the copies may have to change. A backup that merely begins is no news."""
-        is_alike = self.holdings == earlier.holdings and self.repository == earlier.repository
+        is_alike = self._replace(recorded_time=earlier.recorded_time, revision=earlier.revision) == earlier
         return self.revision > earlier.revision or not is_alike
 
 
@@ -65,6 +86,12 @@ class _Backup(NamedTuple):
     time: float
     repository: str
     parts: dict[str, Snapshot]  # by volume
+    is_discarded: bool = False  # A rewind has replaced the data that it has.
+
+    @property
+    def data_time(self) -> float:
+        """When its data was read, which may be long before it was finished."""
+        return min((part.time for part in self.parts.values()), default=self.time)
 
     @property
     def is_safe(self) -> bool:
@@ -79,15 +106,22 @@ def sources_of(group: Group, listings: Listings, copies: Mapping[str, WarmCopy])
         for backup in catalog.backups_of(_from_here(listings, group.repository), group.application)
         if backup.is_complete
     ]
+    spans = list(_discarded_spans(group.rewinds, usable))
+    usable = _marked(usable, spans)
     whole = _best(usable)
     found = []
     for holding in group.holdings:
         volume = holding.volume
-        candidates = [backup for backup in usable if volume in backup.parts] + _own_backups(holding, listings)
+        candidates = [backup for backup in usable if volume in backup.parts]
+        candidates += _marked(_own_backups(holding, listings), spans)
         is_part = whole is not None and volume in whole.parts and len(whole.parts) > 1
         chosen = None if holding.exclusion else whole if is_part else _best(candidates)
         repository = holding.repository or group.repository
-        source = Source(volume, holding.machine, group.application, repository, copy=copies.get(volume))
+        copy = copies.get(volume)
+        discarded = {backup.parts[volume].id for backup in candidates if backup.is_discarded}
+        if copy is not None and copy.snapshot in discarded and chosen is not None and not chosen.is_discarded:
+            copy = None  # So it is set back.
+        source = Source(volume, holding.machine, group.application, repository, copy=copy)
         found.append(_completed(source, group, holding, listings, chosen, candidates))
     return found
 
@@ -106,9 +140,23 @@ def _own_backups(holding: Holding, listings: Listings) -> list[_Backup]:
     ]
 
 
+def _discarded_spans(rewinds: Iterable[Rewind], usable: Sequence[_Backup]) -> Iterator[tuple[float, float]]:
+    """Yield the times between which the present data has no ancestor. A rewind may have undone an earlier one."""
+    origin = math.inf
+    for rewind in rewinds:
+        found = (one.data_time for one in usable if rewind.backup and one.id.startswith(rewind.backup))
+        if rewind.time < origin and (data_time := next(found, rewind.data_time)) is not None:
+            origin = data_time
+            yield origin, rewind.time
+
+
+def _marked(found: Iterable[_Backup], spans: Sequence[tuple[float, float]]) -> list[_Backup]:
+    return [one._replace(is_discarded=any(start < one.data_time <= end for start, end in spans)) for one in found]
+
+
 def _best(candidates: Iterable[_Backup]) -> _Backup | None:
     whole = [backup for backup in candidates if not any(part.is_damaged for part in backup.parts.values())]
-    return max(reversed(whole), key=lambda backup: (backup.is_safe, backup.time), default=None)
+    return max(reversed(whole), key=lambda backup: (not backup.is_discarded, backup.is_safe, backup.time), default=None)
 
 
 def _completed(
@@ -184,6 +232,7 @@ def _about_newer(volume: str, part: Snapshot, candidates: list[_Backup]) -> str:
     if (newer := latest.parts[volume]).time > part.time:
         flaw = next((one.unsafe for one in latest.parts.values() if one.unsafe), "")
         why = f"is unsafe ({flaw})" if flaw else "lacks the application's other volumes"
+        why = "has data that a restore or a rollback has replaced" if latest.is_discarded else why
         command = f"argosy volume restore {volume} --snapshot {newer.id[:8]}"
         return f"the newer backup {latest.id[:8]} {why}; '{command}' restores it"
     return ""

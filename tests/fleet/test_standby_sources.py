@@ -10,7 +10,7 @@ from fleet.backups.volume_backups import BEFORE_RESTORE, PAUSES_OFF
 from fleet.cluster.lineage import Lineage, Recovery
 from fleet.standby.readiness import readiness_of
 from fleet.standby.records import Lack, Source
-from fleet.standby.sources import Group, Holding, is_outdated, sources_of, with_room
+from fleet.standby.sources import Group, Holding, Rewind, is_outdated, sources_of, with_room
 from kernel.backups import DAMAGED, Snapshot
 from kernel.warm_copies import WarmCopy
 
@@ -56,6 +56,25 @@ def test_all_volumes_come_from_the_newest_usable_backup(later: list[Snapshot], t
     assert times(sources) == [time, time]
     assert {source.newest.backup for source in sources} == {f"{time + 1}-{catalog.MANIFEST}"}
     assert warning in sources[0].warning and bool(warning) == bool(sources[0].warning)
+
+
+@pytest.mark.parametrize(
+    ("rewinds", "time"),
+    [
+        ([Rewind(35, "11-")], 10),
+        ([Rewind(25, "11-")], 30),  # A backup has followed it.
+        ([Rewind(35, "", 25)], 20),
+        ([Rewind(40, "", 35), Rewind(35, "11-")], 30),  # The restore was undone.
+        ([Rewind(40, "", 37), Rewind(35, "11-")], 10),
+        ([Rewind(35, "of another repository")], 30),
+        ([Rewind(35, "", 5)], 30),  # Any data is better than none.
+    ],
+)
+def test_a_backup_of_discarded_data_comes_last(rewinds: list[Rewind], time: float) -> None:
+    listings = {"/apps": backup(10) + backup(20) + backup(30)}
+    sources = sources_of(SHOP._replace(rewinds=tuple(rewinds)), listings, {"shop.db": copy_of("shop.db", 30)})
+    assert times(sources) == [time, time]
+    assert is_outdated(sources[0], 50) == (time != 30)
 
 
 def test_what_a_replaced_cluster_saved_after_the_recovery_does_not_count() -> None:

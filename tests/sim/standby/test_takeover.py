@@ -143,6 +143,26 @@ def test_the_user_chooses_what_becomes_of_a_survivor(servers: Servers, survivors
     assert kept == ([b"/rows later"] if survivors is Survivors.RESTORE else [])
 
 
+@pytest.mark.parametrize("way_back", ["rollback", "restore"])
+def test_data_that_the_user_has_discarded_does_not_return(servers: Servers, way_back: str) -> None:
+    site = servers.site
+    servers.deploy("shop", shop())
+    servers.back_up("shop")
+    site.containers.write("shop", "saved")
+    servers.deploy("shop", shop(2))
+    servers.back_up("shop", "ruined")
+    servers.settle()
+    options = ["--data"] if way_back == "rollback" else ["--snapshot", site.backups.ids("shop")[0]]
+    site.ok("app", way_back, "shop", *options, "--yes")
+    site.world.run(6)
+    servers.lose_first()
+    plan = servers.order()
+    assert all(one.copy_time == one.data_time for one in plan.volumes)
+    assert f"{site.backups.ids('shop')[-1]} has data that a restore or a rollback has replaced" in str(plan.notes)
+    servers.finish()
+    assert servers.data("shop") == SAVED
+
+
 def test_a_repository_that_fails_holds_up_no_other_and_the_copies_can_replace_it(
     servers: Servers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
