@@ -27,6 +27,7 @@ from fleet.records import (
     StateRecord,
     UnitRecord,
     VolumeCopy,
+    VolumePhase,
     key_of,
     name_in,
     names_in,
@@ -122,6 +123,12 @@ class StoreView:
                 (volume, home): copy
                 for (home, volume), copy in self._all(VolumeCopy, VOLUMES).items()
                 if home != STORAGE_ID and volume not in replicated and old_copies.origin(copy) is None
+            },
+            arrived={
+                volume
+                for one in inventory.volume_operations(self.items)
+                if (one.kind, one.phase, one.target) == ("move", VolumePhase.SWITCHING, machine)
+                for volume in one.volumes
             },
             launched=launched - self.ends_of(records).keys(),
             ailing={

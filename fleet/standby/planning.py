@@ -40,6 +40,8 @@ class LastKnown:
     live: Mapping[str, Contents]  # by application
     #: The local volumes, by name and machine.
     copies: Mapping[tuple[str, str], VolumeCopy]
+    #: Those that a move has brought to the standby completely, so that it ends without their former machine.
+    arrived: Collection[str] = ()
     launched: Collection[str] = ()
     ailing: Collection[str] = ()  # the units that did not work
     #: The units with a written file or an unnamed volume on a lost machine.
@@ -108,10 +110,11 @@ class _Planner:
         self._known = known
         self._here = known.standby.id
         self._choices = choices
+        sources = [replace(one, machine=self._here) if one.volume in known.arrived else one for one in sources]
         self._sources = {(source.volume, source.machine): source for source in sources}
         self._homes: dict[str, list[str]] = {}
         for volume, machine in sorted(known.copies):
-            self._homes.setdefault(volume, []).append(machine)
+            self._homes.setdefault(volume, []).append(self._here if volume in known.arrived else machine)
 
     def groups(self) -> Iterator[Group]:
         """Yield each application, each other unit that has lost data or has a route, and each unused lost volume."""

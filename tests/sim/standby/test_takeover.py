@@ -143,6 +143,22 @@ def test_the_user_chooses_what_becomes_of_a_survivor(servers: Servers, survivors
     assert kept == ([b"/rows later"] if survivors is Survivors.RESTORE else [])
 
 
+@pytest.mark.parametrize(("survivors", "rows"), [(Survivors.KEEP, "later"), (Survivors.RESTORE, "saved")])
+def test_a_volume_whose_move_has_all_data_has_survived(servers: Servers, survivors: Survivors, rows: str) -> None:
+    site = servers.site
+    servers.deploy("shop", shop())
+    servers.back_up("shop")
+    servers.settle()
+    site.ok("volume", "move", "shop.rows", "m2", "--no-block")
+    live = site.machines["m2"].host.raft.view.store.live
+    assert site.world.run_until(lambda: any(b'"switching"' in item.value for item in live.values()), 30)
+    servers.lose_first()
+    assert servers.plan().undecided == ("shop",)
+    servers.order(survivors=survivors)
+    assert stages(servers.finish()) == {"shop": Stage.DONE}
+    assert servers.data("shop") == {ROWS: rows, FILES: "saved"}
+
+
 @pytest.mark.parametrize("way_back", ["rollback", "restore"])
 def test_data_that_the_user_has_discarded_does_not_return(servers: Servers, way_back: str) -> None:
     site = servers.site
