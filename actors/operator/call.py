@@ -176,7 +176,7 @@ class Call:
                     raise
             await self.actor.sleep(_REPEAT_READ_S)
 
-    def read_last_known[T](self, function: Callable[[Store], T]) -> T:
+    async def read_last_known[T](self, function: Callable[[Store], T]) -> T:
         """Like :meth:`read` without a quorum, but also on a host that has not reached a leader since its start."""
         replica: Replica | None = self.actor.raft_ref.view
         if replica is None or not replica.is_up:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import NamedTuple
 
 import msgspec
@@ -35,7 +34,7 @@ class MissingImage(NamedTuple):
 
 async def missing_images(call: Call, standby: str) -> list[MissingImage]:
     """Return what the machine with this id lacks, once for each image and application.  It needs no quorum."""
-    uses = await image_uses(call.actor, partial(call.read, linearizable=False))
+    uses = await image_uses(call.actor, call.read_last_known)
     holders = {use.image: call.fleet.find(ImageHolders, HOLDERS, use.image) or ImageHolders() for use in uses}
     if not holders:
         return []

@@ -29,7 +29,7 @@ async def show_standing(call: Call, args: Arguments) -> Standing:
     """Tell whether this host is the standby of an only voter, and what has become of its order."""
     orders = _orders(call)
     status = await call.status()
-    others = call.read_last_known(lambda store: other_machines(store, status.info, status.id))
+    others = await call.read_last_known(lambda store: other_machines(store, status.info, status.id))
     standbys = [] if status.external else heirs(status.voters, status.learners)
     return Standing(
         name=status.name_of(status.id),

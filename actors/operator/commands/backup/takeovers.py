@@ -43,7 +43,7 @@ async def plan(call: Call, args: ChoiceArguments) -> Plan:
         return (view.last_known(machine), view.notes(machine)) if view.has(MACHINES, machine) else None
 
     sources = await _survey(call)
-    if (found := call.read_last_known(read)) is None:
+    if (found := await call.read_last_known(read)) is None:
         raise Failed(f"{name} has not received the cluster's state yet, so it cannot take over")
     (first,) = status.voters
     head = Plan(
