@@ -138,7 +138,7 @@ class TakeoverWatch:
         name = self._known.successor
         units = f"could not stop {', '.join(sorted(left)[:20])}" if left else "has stopped its units"
         return (HostError if left else _Replaced)(
-            f"{name} has taken over with 'argosy cluster recover', so this host {units}, and starts nothing. Its "
+            f"{name} has taken over, so this host {units}, and starts nothing. Its "
             "volumes are kept. To bring it back as the standby, run 'argosy machine add USER@HOST' for it. "
             f"To continue here instead, switch {name} off for good, delete {self._path}, and start the host"
         )

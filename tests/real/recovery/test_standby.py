@@ -18,7 +18,7 @@ from .takeover import BACKUP_AGE, by_hand, final_status, install_on_pair
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(bool(missing()), reason=missing())]
 
-TAKEN_OVER = "h2 has taken over with 'argosy cluster recover', so this host has stopped its units"
+TAKEN_OVER = "h2 has taken over, so this host has stopped its units"
 
 
 @pytest.fixture(scope="module")
