@@ -195,10 +195,17 @@ class _Planner:
         return min(around, key=len, default=volume)
 
     def _survivors(self, used: Collection[str], specs: Sequence[UnitSpec]) -> Iterator[Return]:
+        """Yield the volumes on the standby.  A cache needs no choice, but follows one."""
         pins = path_volumes(specs)
         for volume in sorted(one for one in used if self._homes.get(one) == [self._here] and one not in pins):
             source = self._source(volume, self._here)
-            if self._outermost(volume, self._here) == volume and not source.may_start_empty:
+            if self._outermost(volume, self._here) != volume or (source.may_start_empty and source.newest is None):
+                continue
+            if source.may_start_empty and self._choices.survivors is not Survivors.RESTORE:
+                self.notes.append(
+                    f"{volume} keeps data that is newer than the backup, unless you add --survivors restore"
+                )
+            else:
                 inner = [one for one in self._directories(self._here) if one != volume and contains(volume, one)]
                 yield Return(source, has_survived=True, inner=tuple(inner))
 

@@ -14,6 +14,7 @@ from kernel.errors import Failed
 from kernel.ports import VolumeError
 from runners.sim.volumes import SimVolumes
 
+from ..apps.test_unnamed_data import declare
 from ..journeys import project
 from ..journeys.backups import ADDRESS
 from ..journeys.project import FILES, ROWS, SERVER
@@ -157,6 +158,25 @@ def test_a_volume_whose_move_has_all_data_has_survived(servers: Servers, survivo
     servers.order(survivors=survivors)
     assert stages(servers.finish()) == {"shop": Stage.DONE}
     assert servers.data("shop") == {ROWS: rows, FILES: "saved"}
+
+
+def test_a_cache_on_the_standby_needs_no_choice_but_follows_one(
+    servers: Servers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = servers.site
+    declare(monkeypatch, FILES)
+    cache = {"image": project.image_of(0), "x-argosy": {"on_volume_loss": "start-empty"}, **SERVER}
+    servers.deploy("shop", database(volumes=[f"rows:{ROWS}", "up:/files"]) | {"cache": cache})
+    site.ok("machine", "undrain", "m2")
+    site.ok("volume", "move", "shop.cache_1_files", "m2")
+    servers.back_up("shop")
+    servers.settle()
+    servers.lose_first()
+    plan = servers.plan()
+    assert not plan.undecided and "shop.cache_1_files keeps data that is newer" in str(plan.notes)
+    servers.order(survivors=Survivors.RESTORE)
+    assert stages(servers.finish()) == {"shop": Stage.DONE}
+    assert site.fleet.data["m2"]["shop.cache_1_files"].endswith(b"saved")
 
 
 @pytest.mark.parametrize("way_back", ["rollback", "restore"])
