@@ -171,6 +171,7 @@ def test_a_takeover_is_killed_at_each_step(book: Pair) -> None:
             finally:
                 command.kill()
         site.start(site.asked)
+        wait_until("the host", lambda: site.argosy("cluster", "status").returncode != UNREACHABLE)
     book.argosy(*takeover_in_guide())
     assert_serves(book, saved)
 
