@@ -26,7 +26,7 @@ from .race import Reached, race
 from .silence import limit_unacknowledged, probe_when_idle
 from .ssh_tunnel import OPEN_S, SshProcess, Tunnel, could_ask_user
 from .subjects import subject_of
-from .tls import Identity, IdentityError, identity_of, use
+from .tls import Identity, IdentityError, clear_errors, identity_of, use
 
 #: Longest time that one endpoint has to answer, in seconds.
 CONNECT_S_MAX = 5.0
@@ -210,6 +210,7 @@ class Client:
             yield
         except (OSError, FrameError) as error:
             self.close()
+            clear_errors()
             if isinstance(error, TimeoutError) and error.errno != errno.ETIMEDOUT:
                 raise ClientTimeout(f"no answer within {timeout:g} s") from None
             raise UnansweredError(f"the link was lost: {error}") from None

@@ -140,6 +140,15 @@ def client_context(identity: Path | Identity) -> ssl.SSLContext:
     return context
 
 
+def clear_errors() -> None:
+    """Empty this thread's queue of OpenSSL errors, as the start of a handshake does.
+
+    Python leaves a broken pipe there, and then raises it for each read that has to wait, on any connection.
+    """
+    with suppress(ssl.SSLError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), True).do_handshake()
+
+
 def identity_of(peer_certificate: Any) -> tuple[str, str] | None:
     """(common name, role) in a verified certificate; None without one."""
     if not peer_certificate:

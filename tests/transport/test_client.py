@@ -23,6 +23,7 @@ from transport import tcp, tls
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 from transport.router import FromClient, Router
+from transport.ssh_tunnel import Tunnel
 from transport.tcp import TcpNet
 
 from .nets import LOOPBACK, PATIENCE_S, Cluster
@@ -297,3 +298,16 @@ def test_no_handshake_outlives_the_choice_of_an_endpoint(listener: Listener, clu
         with silent.accept()[0] as loser:
             loser.recv(65536)  # the client's first message, if it got so far
             assert loser.recv(1, socket.MSG_DONTWAIT) == b""
+
+
+def test_a_broken_pipe_does_not_break_the_links_after_it(cluster: Cluster, listener: Listener) -> None:
+    """With a tunnel to choose from, another thread makes each link."""
+    tunnels = {listener.endpoint: Tunnel(LOOPBACK, listener.endpoint)}
+    with closing(Client([listener.endpoint], credentials(cluster), tunnels=tunnels)) as client:
+        client.ask("hello", PATIENCE_S)
+        with closing(listener.restart()):
+            with pytest.raises(UnreachableError, match="the link was lost"):
+                client.ask("hello", PATIENCE_S)
+            assert client.ask("hello", PATIENCE_S)[1] == "hello"
+            with pytest.raises(ClientTimeout):
+                client.ask("wait", 0.2)
