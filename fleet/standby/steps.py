@@ -26,7 +26,7 @@ from ..unitfile import names
 from ..volumes.usage import contains
 from ..wording import first_of
 from .records import Lack, Source
-from .takeover import COMMAND, Choices, Group, Return, Stage, Takeover
+from .takeover import COMMAND, Choices, Group, Return, Stage, Survivors, Takeover
 
 #: Seconds after which a unit or a route that does not work fails its group.  A start at work is waited for longer.
 START_S = 300.0
@@ -60,7 +60,7 @@ def obstacle(volume: Return, choices: Choices) -> str:
     elif source.lack is Lack.ONLY_DUMP:
         remedy = f"To use the dump, {forget}, and load what 'argosy volume dump {source.volume}' prints"
     else:
-        remedy = f"To begin with an empty volume, {forget}"
+        remedy = f"Add the lost machine again if its disk works. To begin with an empty volume instead, {forget}"
     return f"{source.reason or 'it has no backup'}. {remedy}"
 
 
@@ -263,3 +263,17 @@ def retried(group: Group, choices: Choices, sources: Sequence[Source], now: floa
         group, choices=group.choices if group.has_data else merged, volumes=tuple(map(again, group.volumes))
     )
     return entered(group, Stage.RESTORING, now)
+
+
+def rejoined(takeover: Takeover, machine: str, volumes: Container[str], now: float) -> Takeover:
+    """Return a takeover after the lost ``machine`` has brought volumes back.  The groups that waited for them go on.
+
+    That data is as new as any that has survived, so nothing is rolled back, and no job is repeated.
+    """
+    for group in takeover.groups:
+        back = [one for one in group.pending if one.source.machine == machine and one.source.volume in volumes]
+        if back and group.stage is not Stage.DONE:
+            own = tuple(replace(one, data_time=takeover.ordered_at) if one in back else one for one in group.volumes)
+            resumed = replace(group, volumes=own, choices=replace(group.choices, survivors=Survivors.KEEP))
+            takeover = takeover.with_group(entered(resumed, Stage.RESTORING, now), now)
+    return takeover

@@ -7,6 +7,8 @@ from brain.commands import Compare, Operation
 from brain.store import Store, prefix_end
 from fleet.cluster.late_writes import Sighting
 from fleet.records import VOLUMES, VolumeCopy, key_of, name_in
+from fleet.standby.steps import rejoined
+from fleet.standby.takeover import TAKEOVER, Takeover
 from fleet.volumes import old_copies, returned
 from fleet.volumes.returned import Return
 from fleet.volumes.usage import check_name
@@ -44,14 +46,14 @@ async def record_return(call: Call, claim: Return, machine: str, name: str, is_a
     running = (one for one in inventory.volume_operations(call.fleet.items) if not one.phase.is_over)
     busy = {volume for one in running for volume in one.volumes}
     busy.update(one.volume for one in claim.found if is_agent or claim.is_split)
-    staying, guards, steps = await call.read(lambda store: _changes(store, claim, machine, name, busy))
+    staying, guards, steps = await call.read(lambda store: _changes(store, claim, machine, name, busy, call.wall()))
     if steps and not await call.transaction(guards, steps):
         raise Failed(f"the volumes of {name} are being changed right now; try again")
     return staying
 
 
 def _changes(
-    store: Store, claim: Return, machine: str, name: str, busy: set[str]
+    store: Store, claim: Return, machine: str, name: str, busy: set[str], now: float
 ) -> tuple[list[str], list[Compare], list[Operation]]:
     former, own = (
         {name_in(prefix, key): item for key, item in store.range(prefix, prefix_end(prefix))}
@@ -72,4 +74,7 @@ def _changes(
         steps.append(commands.delete(key))
         records[volume] = inherited[volume]
     steps += (commands.put(key_of(VOLUMES, machine, volume), copy.dump()) for volume, copy in records.items())
+    if resumed and (item := store.live.get(TAKEOVER)) is not None:
+        guards.append(commands.modified_at(TAKEOVER, item.mod))
+        steps.append(commands.put(TAKEOVER, rejoined(Takeover.load(item.value), claim.machine, resumed, now).dump()))
     return staying, guards, steps
