@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs.standby import TAKEOVER_PLAN, TAKEOVER_STATUS
 from actors.operator.verbs.takeover_order import PROBE, STANDING, Standing
 from fleet.standby.orders import still_answering
@@ -25,6 +26,10 @@ from ..session import FAILED, UNREACHABLE, ClientSession, ExpiredContext, defaul
 
 #: Seconds that a standby has to answer when its voter has named it.
 _NAMED_S = 10.0
+_TOO_OLD = (
+    "nothing was changed: the host that has answered is too old for this command. If the first server is lost, run "
+    "'argosy cluster recover' on the standby; see docs/guides/recovery.md#a-lost-quorum"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,27 +42,31 @@ class Found:
     is_voter_up: bool = False  # The only voter has answered this computer.
 
 
-def find(session: ClientSession) -> Found:
+def find(session: ClientSession, dry_run: bool) -> Found:
     """Ask the endpoints, and exit unless there is a takeover to order or to report."""
     try:
         found = _ask(session)
     except RemoteError as error:
+        if is_unknown_verb(error):
+            die(_TOO_OLD, FAILED)
         die(str(error), outcome_of(error).exit)
     except ExpiredContext:
         raise
     except UnreachableError as error:
         hint = "If the standby is not among these, name it with --endpoint HOST:7001"
         die(f"no host answers: {with_context(error)}. {hint}", UNREACHABLE)
-    standing = found.standing
-    if standing.is_standby or (found.progress is not None and not found.progress.ended_at):
+    standing, progress = found.standing, found.progress
+    if standing.is_standby or (progress is not None and not progress.ended_at):
         return found
+    # A new standby must not keep the last takeover from being finished. A dry run is about the next one.
+    is_repeated = progress is not None and progress.is_partial and not dry_run
     for address in standing.standbys.values():
         with suppress(RemoteError, ClientTimeout, UnreachableError):
             named = _ask(ClientSession(session.context, session.reached_at().get(address, address), _NAMED_S))
             named.session.timeout = session.timeout
-            if named.standing.is_standby or named.progress is not None:
+            if (named.standing.is_standby and not is_repeated) or named.progress is not None:
                 return replace(named, is_voter_up=True)
-    if found.progress is None or standing.standbys:
+    if progress is None or (standing.standbys and not is_repeated):
         die(show.cell(f"nothing was changed: {_why_not(standing)}"), FAILED)
     return found
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from actors.operator.verbs.standby import TAKEOVER, TAKEOVER_RETRY
 from fleet.rebuild.records import CONFIRMATION
 from fleet.standby.orders import missing_options, needs_copies
-from fleet.standby.takeover import Choices, Plan, Stage, Survivors
+from fleet.standby.takeover import Choices, Plan, Survivors
 from kernel.errors import outcome_of
 from transport.client import UnansweredError
 from transport.context import Context
@@ -28,7 +28,7 @@ from .standby import Found
 
 def take_over(session: ClientSession, choices: Choices, is_confirmed: bool, dry_run: bool, as_json: bool) -> Answer:
     """Order a takeover and follow it, or go on with one that was ordered before."""
-    found = standby.find(session)
+    found = standby.find(session, dry_run)
     session = found.session
     if found.progress is not None or found.standing.is_ordered:
         return _resume(found, choices, dry_run)
@@ -109,9 +109,10 @@ def _resume(found: Found, choices: Choices, dry_run: bool) -> Answer:
         if progress is None:
             die("a takeover has been ordered already; run the command without --dry-run to follow it", FAILED)
         return report.of_takeover(session, None, progress)
-    before = standby.adopt(session)
+    has_new_standby = progress is not None and found.standing.standbys
+    before = None if has_new_standby else standby.adopt(session)
     if progress is None:
         _await_restart(session, found.standing.name, before)
-    elif any(row.stage in (Stage.FAILED, Stage.STOPPED) for row in progress.rows):
+    elif progress.is_partial:
         session.fetch(TAKEOVER_RETRY.query(choices))
     return report.of_takeover(session, None, follow_applications(session))

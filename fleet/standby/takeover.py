@@ -191,6 +191,11 @@ class Progress(Record, frozen=True, omit_defaults=True):
     rows: tuple[Row, ...] = ()
     activity: str = ""  # what all rows wait for
 
+    @property
+    def is_partial(self) -> bool:
+        """Whether repeating the command would try anything again."""
+        return any(row.stage in (Stage.FAILED, Stage.STOPPED) for row in self.rows)
+
 
 def ordered(plan: Plan, who: str, now: float) -> Takeover:
     """Return the record of a confirmed plan, which must have nothing ``undecided``."""

@@ -8,12 +8,14 @@ from unittest.mock import Mock
 import pytest
 from click.testing import CliRunner, Result
 
+from actors.operator.verb import unknown_verb
 from actors.operator.verbs.takeover_order import Standing
 from cli.commands.recovery import cluster_takeover
 from cli.session import ClientSession
 from cli.takeover import report, standby, steps
 from fleet.rebuild.records import CONFIRMATION
 from fleet.standby.takeover import Choices, Plan, PlannedVolume, Progress, Row, Stage, Survivors
+from transport.errors import RemoteError
 
 VOLUMES = (
     PlannedVolume("shop.up", "shop", backup="a" * 64, data_time=1e9, copy_time=1e9, is_only_copy=True),
@@ -75,3 +77,22 @@ def test_a_partial_result_is_no_success(order: Mock) -> None:
     assert (result.exit_code, printed["result"]) == (1, "partial")
     assert len({tuple(volume) for volume in printed["plan"]["volumes"]}) == 1
     assert [row["stage"] for row in printed["takeover"]["applications"]] == ["done", "stopped"]
+
+
+@pytest.mark.parametrize(
+    ("rows", "dry_run", "asked"), [(ROWS, False, "bravo"), (ROWS, True, "alpha"), (ROWS[:1], False, "alpha")]
+)
+def test_a_partial_takeover_can_be_repeated_beside_a_new_standby(
+    monkeypatch: pytest.MonkeyPatch, rows: tuple[Row, ...], dry_run: bool, asked: str
+) -> None:
+    voter, heir = (Standing(name, ["bravo"], {"alpha": "alpha:7001"}, []) for name in ("bravo", "alpha"))
+    answers = standby.Found(Mock(), voter, Progress("alpha", "bravo", 1.0, 2.0, rows)), standby.Found(Mock(), heir)
+    monkeypatch.setattr(standby, "_ask", Mock(side_effect=answers))
+    assert standby.find(Mock(context="", reached_at=dict), dry_run).standing.name == asked
+
+
+def test_a_standby_of_the_previous_release_gets_its_own_procedure(monkeypatch: pytest.MonkeyPatch) -> None:
+    error = unknown_verb("standby.standing", "0.11.0")
+    monkeypatch.setattr(standby, "_ask", Mock(side_effect=RemoteError(error.code, str(error))))
+    result = run(CONFIRMATION)
+    assert result.exit_code == 1 and "run 'argosy cluster recover' on the standby" in result.stderr
