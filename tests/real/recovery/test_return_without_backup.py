@@ -25,4 +25,4 @@ def test_it_continues_with_its_data(tmp_path: Path) -> None:
         site.power_on(1, "--join", site.address(2), "--token", site.token())
         wait_until("the standby", lambda: len(site.ready()) == 2, RELEASE_S)
         assert "volume forget" not in site.argosy("app", "status", "guestbook").stdout
-        book.check()
+        assert not book.lost()
