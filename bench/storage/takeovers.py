@@ -24,7 +24,7 @@ from ..lab import Lab, MissingError
 from ..table import Row
 
 _LINK = "tc qdisc add dev eth0 root tbf rate 100mbit burst 256k latency 100ms"
-_PGBENCH = ("pgbench", "--username=postgres", "--quiet")
+_PGBENCH = ("pgbench", "--username=postgres", "postgres")
 _NEW_FILES = 20
 _TAKEOVER_S_MAX = 60.0
 _RATIO_MAX = 1 / 5
@@ -93,8 +93,8 @@ def _measure(lab: Lab, take_over: Callable[[Pair], str], keeps_copies: bool) -> 
 
         lab.say("filling the database and the uploads")
         site.inside("guestbook-db", *_PGBENCH, "--initialize", f"--scale={scale}", seconds=RELEASE_S).check_returncode()
-        load = ("pgbench", "--username=postgres", "--rate=20", "--time=86400")
-        thread.submit(site.inside, "guestbook-db", *load, seconds=86400)  # It ends with the machine.
+        load = (*_PGBENCH, "--rate=20", "--time=86400")
+        writer = thread.submit(site.inside, "guestbook-db", *load, seconds=86400)  # It ends with the machine.
         book.upload(files)
         book.add_standby()
         lab.say("the first backup")
@@ -110,6 +110,8 @@ def _measure(lab: Lab, take_over: Callable[[Pair], str], keeps_copies: bool) -> 
             back_up()
             added = _size(folder / "s3") - stored
             fetched = int(site.client.ok("iptables", "-nvxL", "OUTPUT").splitlines()[-1].split()[1])
+            if writer.done():
+                raise RuntimeError(f"pgbench has ended: {writer.result().stderr}")
             subprocess.run(["sync"], check=True)  # The machines share a disk, which a lost one would not keep busy.
             site.lose(1)
 

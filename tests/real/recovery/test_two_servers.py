@@ -154,13 +154,14 @@ def test_a_takeover_is_killed_at_each_step(book: Pair) -> None:
     site.lose(site.asked)
     site.asked = book.standby
     folder = site.folder / f"h{site.asked}"
-    volumes = site[site.asked].disk / "docker/volumes"
+    log = site.folder / f"h{site.asked}.log"
+    earlier = log.stat().st_size
     cluster = json.loads((folder / "host.json").read_text())["cluster"]
     steps = {
         "the order": (folder / "takeover.json").exists,
         "the recovery": lambda: json.loads((folder / "host.json").read_text())["cluster"] != cluster,
-        "a restore": lambda: list(volumes.glob("guestbook.*/.argosy-*")),
-        "a switch": (volumes / "guestbook.rows/_data/PG_VERSION").exists,
+        "a restore": lambda: b": copying" in log.read_bytes()[earlier:],
+        "a switch": lambda: b": putting the data in place" in log.read_bytes()[earlier:],
         "a start": lambda: site[site.asked].ok("docker", "ps", "-q", "--filter=label=argosy.unit").strip(),
     }
     for step, has_come in steps.items():
