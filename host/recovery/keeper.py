@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from actors.ingress.inheritance import inherit, reclaim
-from actors.replica.messages import Propose, Query, Range
+from actors.replica.messages import Propose, Query, Range, ReplicaStatus, Status
 from actors.standby import late_writes
 from brain import commands
 from fleet.cluster.late_writes import Sighting
@@ -51,6 +51,7 @@ class LineageKeeper:
         self._reclaim_at: dict[str, float] = {}  # by the id of a lost machine that has returned
         self._sightings: dict[str, Sighting] = {}  # those that are not stored yet, by the id of a lost machine
         self._has_sighting = asyncio.Event()
+        self._members: set[str] = set()  # their names, as of the last round
 
     def saw_stranger(self, machine: str, hello: Hello | None) -> None:
         """Note a machine that has proved its identity, but has not completed the handshake."""
@@ -77,6 +78,7 @@ class LineageKeeper:
                 is_final = is_final or await self._synchronize()
                 await self._store_sightings()
                 await self._reclaim()
+                await self._forget_rejoined()
             except Exception as error:  # There is no quorum yet, or the disk is full.
                 logger.debug("the cluster's lineage was not synchronized: %s", error)
                 pause = min(2 * pause, SYNC_S)
@@ -128,6 +130,14 @@ class LineageKeeper:
             raise Failed("the ingress was changed at the same time")
         for machine in returned:
             del self._reclaim_at[machine]
+
+    async def _forget_rejoined(self) -> None:
+        """End the report of a machine whose name has joined since.  If the old one still runs, it is heard again."""
+        status: ReplicaStatus = await ask(self._raft, Status())
+        members = set(map(status.name_of, status.info))
+        for name in members - self._members:
+            self._heard_at.pop(name, None)
+        self._members = members
 
     def _report(self) -> None:
         names = sorted(name for name, heard_at in self._heard_at.items() if time.monotonic() < heard_at + REPORT_S)

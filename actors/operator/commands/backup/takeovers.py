@@ -44,7 +44,10 @@ async def plan(call: Call, args: ChoiceArguments) -> Plan:
 
     sources = await _survey(call)
     if (found := await call.read_last_known(read)) is None:
-        raise Failed(f"{name} has not received the cluster's state yet, so it cannot take over")
+        raise Failed(
+            f"{name} has not received the cluster's state yet, so it cannot take over. If it was upgraded during the "
+            "outage, use 'argosy cluster recover' on it, and then 'argosy app restore'"
+        )
     (first,) = status.voters
     head = Plan(
         standby=name,
