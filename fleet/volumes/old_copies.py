@@ -32,8 +32,10 @@ def name_of(volume: str, now: float) -> str:
 
 
 def origin(copy: VolumeCopy | None) -> FormerVolume | None:
-    """What a copy was, if it is an old one that no unit has taken over."""
-    return copy.former if copy is not None and isinstance(copy.former, FormerVolume) and not copy.units else None
+    """What a copy was, if it is an old one that no unit has taken over.  The service that backs it up has not."""
+    if copy is None or not isinstance(copy.former, FormerVolume):
+        return None
+    return copy.former if all(unit.startswith("backup-") for unit in copy.units) else None
 
 
 def former_name(copy: VolumeCopy | None) -> str:

@@ -37,6 +37,12 @@ def test_old_copies_stay_and_hold_up_no_application() -> None:
     assert staying(tuple(Found(name, is_unused=True) for name in earlier), earlier, *earlier) == sorted(earlier)
 
 
+def test_a_backup_does_not_take_an_old_copy_over() -> None:
+    _, record = old_copies.of("shop.up", USED, 9)
+    assert old_copies.origin(record.with_unit("backup-shop.up-1.service")) == record.former
+    assert old_copies.origin(record.with_unit("shop-web.service")) is None
+
+
 def test_all_other_data_gets_a_name_that_no_unit_has() -> None:
     more = (Found("shop.db", "a1", 3), Found("shop.db", "b2", 3), Found("/var/lib/a.b/c", changed_at=1))
     claim = Return("m", "c", 9, (*SHOP, *more, Found("empty"), Found("bound", changed_at=1, is_fixed=True)))

@@ -135,6 +135,8 @@ def test_an_old_copy_can_be_exported_and_deleted(book: Guestbook) -> None:
     name = old_copies(book, "h1")[0]["volume"]
     book.argosy("volume", "backup", name, book.repository)
     assert site.json("volume", "backups", name, book.repository)
+    refusal = book.argosy("volume", "forget", "--delete", name, status=1)
+    book.argosy(*refusal.partition("'argosy ")[2].partition("'")[0].split())
     book.argosy("volume", "forget", "--delete", name)
     assert name not in site[1].ok("docker", "volume", "ls") + book.argosy("volume", "list")
     in_use = next(row["volume"] for row in site.json("volume", "list") if row["units"])

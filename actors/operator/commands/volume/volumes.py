@@ -344,7 +344,8 @@ async def delete_local(call: Call, volume: str, machine: str) -> None:
     copy = find_copy(fleet, volume, machine)[1]
     admit(call, Request(Kind.VOLUME_MAINTENANCE, volumes=(volume,)))
     if using := [unit for unit in copy.units if fleet.unit(unit) is not None]:
-        raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it")
+        remedy = f"; remove that with 'argosy unit destroy {using[0]}'" if using[0].startswith("backup-") else ""
+        raise Failed(f"volume {volume} was not deleted, because {using[0]} uses it{remedy}")
     if not fleet.is_alive(machine):
         raise Failed(f"volume {volume} was not deleted, because {copy.machine} is lost; repeat this when it is back")
     await call.on(machine, volume_verbs.DELETE_HERE(volume), STEP_S)
