@@ -70,7 +70,6 @@ def test_a_server_is_switched_off_replaced_and_brought_back(book: Pair, first: i
     site = book.site
     saved = save(book)
     book.await_copies()
-    print(book.argosy("app", "status", "guestbook"))
     site.lose(first)
     asking = ("--endpoint", site.address(book.standby), "app", "status", "guestbook")
     wait_until("the standby's doubt", lambda: site.argosy(*asking).returncode == UNREACHABLE)
@@ -78,7 +77,6 @@ def test_a_server_is_switched_off_replaced_and_brought_back(book: Pair, first: i
     assert "argosy cluster takeover" in book.argosy("doctor", status=1)
 
     output = book.take_over()
-    print(output)
     assert_serves(book, saved)
     assert output.count("Its copy is of") == 2
     bring_back(book)
@@ -180,18 +178,26 @@ def test_a_takeover_is_killed_at_each_step(book: Pair) -> None:
 def test_a_full_standby_hinders_nothing_and_takes_over_once_it_has_room(tmp_path: Path) -> None:
     with pair(tmp_path) as book:
         site = book.site
-        volumes = str(site[2].disk / "docker/volumes")
-        site[2].ok("mount", "-t", "tmpfs", "-o", "size=16M", "tmpfs", volumes)
+        disk = str(site[2].disk / "docker")
+        site.cut_power(2)
+        site.network.add("h2")
+        site[2].power_on()
+        site[2].ok("mount", "-t", "tmpfs", "-o", "size=4G", "tmpfs", disk)
+        site._start_engine(2)
+        site.prepare(2)
+        site[2].ok("fallocate", "--length=16M", f"{disk}/rest")
+        site[2].ok("sh", "-c", f"fallocate --length=$(df -B1 --output=avail {disk} | tail -1) {disk}/ballast")
+        site[2].ok("rm", f"{disk}/rest")
         book.add_standby()
-        book.back_up()
-        print(wait_until("the reason", lambda: book.copy().get("reason"), RELEASE_S, 1.0))
         saved = save(book)
+        wait_until("the reason", lambda: "are free" in book.copy().get("reason", ""), RELEASE_S, 1.0)
         assert book.copy()["age"] is None
         site.lose(1)
         output = book.take_over(status=1)
         assert "guestbook: stays stopped" in output and "guestbook.rows" in output
         assert not site[2].ok("docker", "ps", "-q", "--filter=label=argosy.unit").strip()
 
-        site[2].ok("mount", "-o", "remount,size=2G", volumes)
+        site[2].ok("rm", f"{disk}/ballast")
+        site.prepare(2)  # The images may have given way, and there is no registry.
         book.argosy(*takeover_in_guide())
         assert_serves(book, saved)
