@@ -44,5 +44,5 @@ class WarmCopies(Protocol):
     def give_way(self, needed: int = 0) -> list[str]:
         """Delete copies until the disk has its reserve and ``needed`` more bytes.  Return their volumes."""
 
-    def free_bytes(self) -> int:
-        """Return the room that is left on the disk of the copies, including its reserve."""
+    def free_bytes(self, volumes: Sequence[str]) -> int:
+        """Return the room on the fullest disk that would get one of these volumes, including its reserve."""

@@ -105,10 +105,11 @@ class CopyKeeper(StoreClient):
         replica.check_quarantine()
         store = replica.store
         repositories = Repositories(self, self._volumes, store, self.now() + message.seconds)
-        free_bytes = await self._work(self._port.free_bytes)
         sources = await repositories.sources(holdings.read_groups(store), await self._finished())
         first = _first_server(replica)
         lost = {source.machine for source in sources if holdings.is_lost(store, source.machine, first)}
+        wanted = [source.volume for source in sources if source.machine in lost and source.newest is not None]
+        free_bytes = await self._work(partial(self._port.free_bytes, wanted))
         sources = with_room(await repositories.with_sizes(self._completed(sources), lost), lost, free_bytes)
         return list(map(self._with_reason, sources))
 

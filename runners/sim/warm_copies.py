@@ -49,7 +49,7 @@ class SimWarmCopies(WarmCopies):
             self.remove(gone[-1])
         return gone
 
-    def free_bytes(self) -> int:
+    def free_bytes(self, volumes: Sequence[str]) -> int:
         return self.room - _size(self.copies)
 
 

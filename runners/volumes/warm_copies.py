@@ -62,10 +62,10 @@ class MachineWarmCopies(WarmCopies):
         with _reported():
             return self.shelf.give_way(lambda folder: spare_bytes(folder) < needed)
 
-    def free_bytes(self) -> int:
+    def free_bytes(self, volumes: Sequence[str]) -> int:
+        one_of_each_kind = {volume.startswith("/"): volume for volume in volumes}.values()
         with _reported():
-            folders = {Path(entry.folder).parent for entry in self.shelf.read().values()} or {self.shelf.home}
-            return min(space_of(folder).free for folder in folders)
+            return min((space_of(self._locator.surroundings(one)).free for one in one_of_each_kind), default=0)
 
     # -- keeping the copies -----------------------------------------------------------------------
 

@@ -57,7 +57,7 @@ def test_copies_change_together_or_not_at_all(machine: Real | Simulated) -> None
     copies.update(machine.repository, first, lambda: True)
     finished = copies.finished()
     assert [copy.snapshot for copy in finished] == [copy.snapshot for copy in first]
-    assert all(copy.size for copy in finished) and copies.begun() == [A, B] and copies.free_bytes() > 0
+    assert all(copy.size for copy in finished) and copies.begun() == [A, B] and copies.free_bytes([A]) > 0
     second = machine.back_up(A, b"a2")
     with pytest.raises(VolumeError):
         copies.update(machine.repository, [second, WarmCopy(B, "f" * 64, "f" * 64, 0.0)], lambda: True)
