@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from cli.main import cli
 from fleet.apps.records import AppRecord, Release
 from fleet.apps.release_history import CANCELED
+from fleet.cluster.late_writes import LateWrites
 from fleet.figures import space
 from fleet.figures.values import Disk
 from fleet.ingress.certificate_plan import Inventory
@@ -44,6 +45,7 @@ from fleet.troubles import (
     advice,
     distributions,
     ingress,
+    late_writes,
     links,
     machines,
     missing_secrets,
@@ -154,6 +156,7 @@ def everything() -> Iterator[Any]:
     yield unpatched.blocked_rollout("c", "stable", system_release, {"m1": "db.service runs here"})
     yield unpatched.old_packages("c", ["m1"])
     yield unpatched.old_image("c", "stable", system_release)
+    yield late_writes.of_late_writes("id", LateWrites("m1", NOW, NOW + 1, ("shop.db",), backup_at=NOW + 1))
     yield advice.slow_default()
     yield advice.draws_requests("tls:a.test", "a.service", "shop", ["b.test"])
     yield ingress.unreachable("shop.test", Copy("a.service", "shop"), ["m1"])
