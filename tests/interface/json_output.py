@@ -220,6 +220,7 @@ NOT_RUN = {
     "cluster move-store": "needs etcd",
     "cluster rebuild": "needs restic, run by a real unit",
     "cluster recover": "needs a stopped host",
+    "cluster takeover": "needs a host that restarts itself; tests/cli checks its keys",
     "cluster upgrade": "needs a machine with sshd",
     "ingress dns enable": "needs a DNS provider",
     "ingress test": "needs a floating address and a site to fetch",
