@@ -67,7 +67,7 @@ FOUND = {
             has_default_checks=True,
             traits=("image volume",),
         ),
-        [Drain(target="leader", is_slow=True), Update(breaks="health checks"), Rebalance(), SpoilDependency(steps=3)],
+        [Drain(target="notes", is_slow=True), Update(breaks="health checks"), Rebalance(), SpoilDependency(steps=3)],
     ),
     "a web server follows its database to another site during a later step": (
         Pool(
