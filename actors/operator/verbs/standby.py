@@ -30,7 +30,7 @@ class Lookup(Struct):
 
 #: Only the standby of an only voter answers these two, and needs no quorum for it.
 TAKEOVER_PLAN = Verb("standby.plan-takeover", ChoiceArguments).answering(Plan)
-TAKEOVER = Verb("standby.takeover", OrderArguments)
+TAKEOVER = Verb("standby.takeover", OrderArguments).answering(type(None))
 #: It reads the host's own store, so a standby still shows the previous takeover. Compare ``ordered_at``.
 TAKEOVER_STATUS = Verb("standby.takeover-status", Arguments).answering(Lookup)
 #: Tries the failed applications again. It changes nothing if there are none.

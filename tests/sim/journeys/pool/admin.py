@@ -139,7 +139,8 @@ class Admin(Person):
 
     def concern_all(self) -> None:
         """Note that any container may restart in the rest of this step."""
-        self.watch.concerned.update(self.pool.applications)
+        if self.watch is not None:  # A step outside a journey begins without one.
+            self.watch.concerned.update(self.pool.applications)
 
     def _label_sites(self) -> None:
         before = self.site.containers.running()
