@@ -152,7 +152,7 @@ def _recognized(session: ClientSession, targets: list[Target]) -> list[Target]:
 
 
 def _returning(target: Target) -> Target:
-    name = ssh_install.read_settings(target.remote).get("name") or target.facts.name
+    name = ssh_install.configured_name(target.remote) or target.facts.name
     return replace(target, facts=replace(target.facts, name=name), is_replaced=True)
 
 

@@ -314,6 +314,11 @@ def start(remote: Remote, invitation: Invitation | None) -> None:
         remote.call(("systemctl", "restart", service))  # it may run with the settings of an earlier attempt
 
 
+def configured_name(remote: Remote) -> str:
+    """Return the name in a machine's ``host.toml``, or an empty string."""
+    return str(read_settings(remote).get("name", ""))
+
+
 def read_settings(remote: Remote) -> dict[str, Any]:
     """Return the content of its host's configuration file."""
     output = remote.call(("sh", "-c", 'sed "s/^/argosy: /" "$1" && echo', "sh", SETTINGS))
