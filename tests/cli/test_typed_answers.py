@@ -41,7 +41,6 @@ EXEMPT_NAMES = {
 MAPPINGS = (".params", "given", ".environ", "page.counts", "reply.plain")
 #: Verbs whose handlers return dictionaries, or pass on the answer of another actor.
 PLAIN_HANDLERS = {
-    "authority",
     "cluster.move-store",
     "cluster.snapshot",
     "cluster.token",

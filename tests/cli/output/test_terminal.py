@@ -204,7 +204,7 @@ def test_what_is_piped_stays_as_it_is() -> None:
 
 def test_a_table_keeps_its_rows() -> None:
     """A value of several lines does not look like several rows, not even in a pipe."""
-    answers = {"kv.ls": {"items": [{"key": "/a", "value": "1\n/b  2", "mod_revision": 1}]}}
+    answers = {"kv.ls": {"items": [{"key": "/a", "value": "1\n/b  2", "mod_revision": 1}]}, "raft.status": {}}
     assert run(["kv", "ls"], False, answers).splitlines()[1:] == ["/a   1\\x0a/b  2  1"]
 
 
