@@ -32,8 +32,9 @@ EXEMPTIONS = {
         "cluster format, cluster history, cluster move-store, kv del, kv put"
     ),
     "It starts real processes, or works on the files of a host.": (
-        "cluster recover, cluster snapshot restore, cluster upgrade, console, demo, demo-update, down, local boot, "
-        "local kill, local pause, local resume, os build, os install, release build, release keygen, release sign, "
+        "cluster recover, cluster snapshot restore, cluster takeover, cluster upgrade, console, demo, demo-update, "
+        "down, local boot, local kill, local pause, local resume, os build, os install, release build, "
+        "release keygen, release sign, "
         "start, up"
     ),
     "It steers system releases or the reboot lock, and these machines update by packages; see updates/.": (
