@@ -84,7 +84,7 @@ def _status(call: Call, status: ReplicaStatus, found: dict[str, MachineCondition
                 address=info.address,
                 role="leader" if member == leader else "voter" if member in voters else "learner",
                 state="unknown" if not leader else "active" if member in active else "unreachable",
-                seen=status.match.get(member, 0) > 0,
+                seen=member == leader or status.match.get(member, 0) > 0,
                 certificate_end=machines[member].certificate_end if member in machines else 0.0,
                 cannot_write=member in cannot_write,
             )
