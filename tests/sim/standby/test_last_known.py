@@ -119,6 +119,7 @@ def test_an_agent_shows_nothing_itself_and_names_the_standby(stage: Stage) -> No
 
 def test_an_idle_cluster_and_a_slow_leader_are_no_outage(stage: Stage, shell: Shell) -> None:
     standby = stage.machine("m2").host
+    assert not stage.world.run_until(lambda: not standby.raft.view.raft.leader, 120)  # The standby gets ready.
     entries = standby.raft.view.raft.log.last_index
     assert not stage.world.run_until(lambda: not standby.raft.view.raft.leader, 120)
     assert complete_for(stage) <= CHECK_S + 0.5 and standby.raft.view.raft.log.last_index == entries
