@@ -139,7 +139,9 @@ class _Halt:
     def _undo_release(self, app: AppRecord) -> set[str]:
         """Give the units their live files at once, and return those that the release may have stopped."""
         assert app.deployment is not None
-        name, now, newest = self._group.name, self._takeover.ordered_at, app.releases[-1]
+        name = self._group.name
+        now = self._takeover.ordered_at
+        newest = app.releases[-1]
         changed = {*newest.changes, *app.deployment.progress}
         for part_name in sorted(changed):
             self.writes.append(commands.delete(key_of(ROLLOUTS, part_name)))

@@ -19,7 +19,9 @@ __all__ = ["standby"]
 class Real:
     def __init__(self, machine: Standby) -> None:
         self._machine = machine
-        self.volumes, self.copies, self.repository = machine.port, machine.copies, machine.repository
+        self.volumes = machine.port
+        self.copies = machine.copies
+        self.repository = machine.repository
 
     def back_up(self, volume: str, data: bytes) -> WarmCopy:
         (self._machine.source(volume) / "data").write_bytes(data)
