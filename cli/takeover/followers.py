@@ -1,4 +1,4 @@
-"""Follows a takeover: first through the restart of the standby's host, and then until the applications run."""
+"""Follows a takeover: first through the restart of the standby's host, and then until the sites answer."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from actors.operator.verbs.standby import TAKEOVER_STATUS, Lookup
 from actors.operator.verbs.takeover_order import STANDING, Standing
 from fleet.standby.takeover import Progress, Row
 
-from ..following import Advice, Follower, Pulse, deadline_of
+from ..following import Advice, Follower, Pulse, deadline_of, going_on
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
+from .front_pages import await_sites
 from .report import row_line
 
 #: Seconds between two questions.
@@ -86,8 +87,9 @@ def follow_restart(session: ClientSession) -> Standing:
 
 
 def follow_applications(session: ClientSession) -> Progress:
-    """Return the takeover once it has ended, or exit."""
+    """Return the takeover once it has ended and its sites have been asked, or exit."""
     with ExitStack() as bars:
         progress = _Applications(session, bars).follow().progress
     assert progress is not None
-    return progress
+    with going_on(ADVICE):
+        return await_sites(session, progress)

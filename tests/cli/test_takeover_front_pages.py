@@ -1,0 +1,60 @@
+"""``argosy cluster takeover`` ends when the sites answer, and not when their containers have started."""
+
+from __future__ import annotations
+
+from itertools import chain, count, repeat
+from unittest.mock import Mock
+
+import click
+import msgspec
+import pytest
+
+from actors.operator.verbs.standby import Lookup
+from cli.takeover import front_pages
+from cli.takeover.followers import follow_applications
+from fleet.apps.rehearsals.comparison import Subject
+from fleet.sessions import Observation, PageRequest
+from fleet.standby.takeover import Progress, Row, Stage
+from transport.errors import RemoteError
+
+PAGE = PageRequest("shop.test", 8000, "shop.test", "/", "http")
+ENDED = Progress("alpha", "bravo", 1.0, 2.0, (Row("shop", Stage.DONE), Row("blog", Stage.STOPPED, "it has no backup")))
+
+
+@pytest.fixture(autouse=True)
+def command_whose_seconds_pass_at_once(monkeypatch):
+    monkeypatch.setattr(front_pages, "time", Mock(monotonic=count().__next__))
+    with click.Context(click.Command("takeover")):
+        yield
+
+
+def follow(*answers):
+    """Return the rows at the end, and the number of requests. The front page repeats the last of its answers."""
+    visits = Mock(side_effect=chain(answers, repeat(answers[-1])))
+
+    def call(command):
+        assert command.args["name"] == "shop"
+        if not command.args["examined"]:
+            return msgspec.to_builtins([Subject("db", "", False), Subject("web", "", False, requests=(PAGE,))])
+        status = visits()
+        seen = Observation(True, statuses={PAGE.route: status} if status else {})
+        return msgspec.to_builtins([Subject("web", "", False, requests=(PAGE,), seen=seen)])
+
+    session = Mock(timeout=60, try_call=call, try_fetch=Mock(return_value=Lookup(progress=ENDED)))
+    return follow_applications(session).rows, visits.call_count
+
+
+def test_it_waits_while_the_database_behind_a_site_is_starting(capsys):
+    assert follow(None, 500, RemoteError("overloaded", "it is busy"), 502, 200) == (ENDED.rows, 5)
+    assert "shop: starting: web answers shop.test with status 500" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("answer", [302, 401, 404, RemoteError("failed", "shop is a clone")])
+def test_a_site_without_a_public_front_page_is_not_waited_for(answer):
+    assert follow(answer) == (ENDED.rows, 1)
+
+
+def test_a_site_that_keeps_failing_is_no_success():
+    (shop, blog), _ = follow(503)
+    assert shop.stage is Stage.FAILED and "answers shop.test with status 503" in shop.detail
+    assert blog == ENDED.rows[1]
