@@ -13,7 +13,7 @@ from ._refusals import REFUSALS
 
 #: HAProxy's ring buffers and their bytes.  Errors are also in one of their own, which successes do not overwrite.
 RINGS = {"requests": 4 << 20, "errors": 1 << 20}
-#: The most requests in an answer, and the logged characters of a host name or a path.
+#: The most requests in an answer, and the logged characters of a host name, a path or a method.
 REQUESTS_MAX = 1000
 CHARS_MAX = 256
 #: The status of a held request that was dropped because its client had left.
@@ -94,7 +94,8 @@ def rules(client: str = "%ci") -> str:
     """The lines of a frontend that log a :class:`_Line`.  What follows a semicolon in a path may be a session's id."""
     start = '[%[date(0,us)],%ST,"%b","%[var(txn.log_host),json]"'
     path = f"%[var(txn.path),field(1,;#),bytes(0,{CHARS_MAX}),json]"
-    line = f'{start},"{path}","%[method,json]","{client}",%Ta,%B,"%s","%si:%sp","%ts","%[var(txn.reason)]"'
+    method = f"%[capture.req.method,bytes(0,{CHARS_MAX}),json]"  # "method" is empty for those of WebDAV
+    line = f'{start},"{path}","{method}","{client}",%Ta,%B,"%s","%si:%sp","%ts","%[var(txn.reason)]"'
     return f"""\
   log ring@requests len {_LINE_BYTES_MAX} format raw local0 info
   log ring@errors len {_LINE_BYTES_MAX} format raw local0 err

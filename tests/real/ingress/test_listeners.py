@@ -241,6 +241,13 @@ def test_the_log_is_searched_by_route_and_status_and_has_no_credentials(ingress:
     assert "hidden" not in Control(Path(ingress.port.directory)).ask("show events requests")
 
 
+def test_the_log_has_methods_that_haproxy_does_not_know(ingress: Ingress) -> None:
+    ingress.route("dav.test", "web")
+    exchange(ingress.http, "PROPFIND / HTTP/1.1\r\nHost: dav.test")
+    (found,) = wait_until("the request", lambda: ingress.requests(route="dav.test"))
+    assert found.method == "PROPFIND"
+
+
 def test_each_error_of_the_ingress_has_its_reason(ingress: Ingress) -> None:
     for location, status, reason in (
         ("unknown.test", "404", "no route"),

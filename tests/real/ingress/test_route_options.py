@@ -171,6 +171,10 @@ def test_passwords_are_checked_changed_and_not_guessed(ingress: Ingress) -> None
     ingress.users |= {"staff": users("one"), "board": users("two")}
     serve(ingress, "board.test,password-secret=board", "staff")
     assert ask(ingress.http, "staff.test").headers["WWW-Authenticate"].startswith('Basic realm="staff.test"')
+    with closing(HTTPConnection("127.0.0.1", ingress.http, PATIENCE_S)) as connection:
+        preflight = {"Host": "staff.test", "Origin": "http://other.test", "Access-Control-Request-Method": "PUT"}
+        connection.request("OPTIONS", "/", headers=preflight)
+        assert connection.getresponse().status == 401
     assert [status("one"), status("one"), status("two"), status("two")] == [200, 200, 401, 401]
     assert [status("one", "board.test"), status("two", "board.test")] == [401, 200]
     assert status("one", source=OTHER) == 200
