@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from fleet.apps.choices import Changes, Choice
 from fleet.apps.deployed import Deployed
-from fleet.apps.project import Project, ProjectError, check_name, name_from
+from fleet.apps.project import NO_USABLE_CHARACTER, Project, ProjectError, check_name, name_from
 from fleet.apps.records import Checkout
 from fleet.compose.model import EXTENSION
 from fleet.compose.source import Source, unescaped
@@ -577,6 +577,8 @@ class _Program:
             raise ProjectError(f"{self._file}: Docker Compose was killed by signal {-done.returncode}; try again")
         if done.returncode:
             reason = "\n".join(messages) or f"it exits with {done.returncode}, and gives no reason"
+            if "project name must not be empty" in reason:  # Compose has dropped the other characters.
+                raise ProjectError(f"{self._file}: the project's name {NO_USABLE_CHARACTER}")
             remedy = "; choose one with --name" if "project name" in reason else ""
             raise ProjectError(f"{self._file}: Docker Compose refuses it: {reason}{remedy}")
         return done.stdout, sorted(messages)

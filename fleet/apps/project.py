@@ -21,6 +21,8 @@ from .records import Reading
 #: Longest name of an application.  It is a label in the DNS, and a part of its units' names.
 NAME_CHARS_MAX = 40
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
+#: Why a folder or a project gives its application no name.
+NO_USABLE_CHARACTER = "has no letter from a to z and no digit; choose a name with --name"
 #: Longest name that is made up for a unit, a volume or a secret: a label in the DNS.
 _NAME_CHARS_MAX = 60
 
@@ -137,7 +139,7 @@ def name_from(text: str) -> str:
     """The name of an application that is called after a folder or a Compose project; raises :class:`ProjectError`."""
     name = re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")[:NAME_CHARS_MAX].rstrip("-")
     if not name:
-        raise ProjectError(f"{text!r} gives the application no name; choose one with --name")
+        raise ProjectError(f"{text!r} {NO_USABLE_CHARACTER}")
     return name
 
 

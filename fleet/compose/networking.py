@@ -10,6 +10,7 @@ from ..apps.notes import PUBLISHES_PORTS
 from ..container.database_ports import exposed_database
 from ..network.resolv_conf import DNS_PORT
 from ..unitfile.container.networks import ALIAS
+from ..unitfile.container.values import PORT_RANGE_MAX
 from . import pods
 from .context import Context, Names, Unit
 from .model import EXTENSION, Port
@@ -19,6 +20,8 @@ ENGINES_OWN = ("host", "none", "bridge")
 _PRIVATE = "all networks are part of the cluster's private network"
 _DEFAULT = "_default"
 _INGRESS_PORTS = ("80", "443")
+#: More published ports than this get a warning.
+_MANY_PORTS = 256
 
 
 class Networks:
@@ -144,6 +147,12 @@ def add_ports(unit: Unit) -> None:
         if service.ports:
             text.note("ports", f"have no effect with network_mode {service.network_mode}")
         return
+    total = len(service.ports)
+    if total > PORT_RANGE_MAX:
+        text.refuse("ports", f"at most {PORT_RANGE_MAX:,} ports, not {total:,}; use 'network_mode: host' for more")
+        return
+    if total > _MANY_PORTS:
+        text.warn("ports", f"Docker starts a process for each of these {total:,} ports; 'network_mode: host' does not")
     runs: list[tuple[Port, int, int]] = []  # Compose prints a range port by port
     for port in service.ports:
         published = _published(unit, port)

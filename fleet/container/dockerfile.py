@@ -13,7 +13,7 @@ BYTES_MAX = 1024 * 1024
 IMAGE_CONTEXT = "docker-image://"
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?([-+])([^}]*))?\})")
 _SOURCE = re.compile(r"--(?:mount=(?:\S*,)?)?from=([^,]+)")
-_HEREDOC = re.compile(r"\d*<<-?([\"']?)([A-Za-z_][\w.-]*)\1")
+_HEREDOC = re.compile(r"\s\d*<<-?\s*([\"']?)([A-Za-z_][\w.-]*)\1")
 
 
 def needed_images(text: str, arguments: Mapping[str, str], contexts: Iterable[str] = ()) -> set[str]:
@@ -47,7 +47,7 @@ def _instructions(text: str) -> Iterator[list[str]]:
         if ends:
             ends = ends[1:] if line == ends[0] else ends
         elif words := line.split():
-            marks = (mark[2] for mark in map(_HEREDOC.match, words) if mark)
+            marks = (mark[2] for mark in _HEREDOC.finditer(line))
             ends = [mark for mark in marks if last.get(mark, 0) > number]
             yield words
 

@@ -29,6 +29,7 @@ _NICKNAMES = {
 #: A year with the rules that time zones have today.
 _SAMPLE_YEAR = 2035
 _ENTRY = re.compile(r"(?:\*|(\w{1,3})(?:-(\w{1,3}))?)(?:/0*([1-9][0-9]?))?", re.ASCII)
+_LEADING_ZONE = re.compile(r"\s*((CRON_)?TZ=|UTC\s|[A-Za-z]+/[A-Za-z])")
 
 
 def events(schedule: str) -> list[str]:
@@ -36,6 +37,8 @@ def events(schedule: str) -> list[str]:
 
     Raises ``ValueError``.
     """
+    if _LEADING_ZONE.match(schedule):
+        raise ValueError("the time zone goes last, as in '0 3 * * * Europe/Paris'")
     words = [part for word in schedule.split() for part in _NICKNAMES.get(word, word).split()]
     if len(words) > 6 or (len(words) == 6 and (not words[5][0].isalpha() or words[5][:3].lower() in _DAYS)):
         raise ValueError("cron has five fields, without seconds or years")

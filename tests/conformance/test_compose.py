@@ -184,6 +184,14 @@ def test_keys_without_a_slash_wait_for_the_upgrade(shop: Path) -> None:
         translate(version="0.10.0")
 
 
+def test_a_name_in_another_script_is_not_called_empty(shop: Path) -> None:
+    (shop / "compose.override.yaml").write_text("name: 商店")
+    with pytest.raises(ProjectError, match=r"compose.yaml: the project's name .* from a to z.*--name") as refused:
+        read_compose(shop)
+    assert "empty" not in str(refused.value)
+    assert read_compose(shop, "shop").name == "shop"
+
+
 def test_errors_name_the_cause(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (shop / "compose.override.yaml").write_text("services: {web: {x-argosy: {route: '${SITE}'}}}")
     with pytest.raises(ProjectError, match=r'(?s)services.web.x-argosy: .*"SITE" variable is not set'):

@@ -191,7 +191,7 @@ def _span(text: str) -> range:
     if not 1 <= low <= high <= 65535:
         raise ValueError(f"{text!r} is not a port or a range of ports: 1 to 65535")
     if high - low >= PORT_RANGE_MAX:
-        raise ValueError(f"{text!r}: a range names at most {PORT_RANGE_MAX} ports")
+        raise ValueError(f"{text!r}: a range names at most {PORT_RANGE_MAX} ports; use Network=host for more")
     return range(low, high + 1)
 
 

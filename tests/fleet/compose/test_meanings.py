@@ -70,6 +70,12 @@ def test_neither_stages_nor_the_lines_of_a_script_are_images():
     assert needed_images(text, {}) == {"python:latest", "tools:latest"}
 
 
+@pytest.mark.parametrize("mark", ["<< EOF", "<<- EOF", "<<\t'EOF'"])
+def test_a_space_may_precede_the_word_that_ends_a_script(mark: str) -> None:
+    text = f"FROM python\nRUN python3 {mark}\nfrom app import x\nEOF\nCOPY --from=tools /c /c"
+    assert needed_images(text, {}) == {"python:latest", "tools:latest"}
+
+
 def test_only_the_base_of_another_build_gets_its_name() -> None:
     services = {
         "base": {"image": "", "build": {"context": f"{HOME}/base"}},

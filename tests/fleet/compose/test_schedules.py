@@ -32,6 +32,11 @@ def test_an_invalid_schedule_is_refused_with_an_example(schedule: object) -> Non
     assert "'30 3 * * " in refusal({"web": {"x-argosy": {"schedule": schedule}}})
 
 
+@pytest.mark.parametrize("schedule", ["CRON_TZ=Europe/Paris 0 3 * * *", "TZ=UTC @daily", "Europe/Paris 0 3 * * *"])
+def test_a_time_zone_goes_last(schedule: str) -> None:
+    assert "the time zone goes last" in refusal({"web": {"x-argosy": {"schedule": schedule}}})
+
+
 def test_a_scheduled_job_has_neither_replicas_nor_dependents() -> None:
     job = {"x-argosy": {"schedule": "daily"}}
     assert "once in the cluster" in refusal({"job": job | {"scale": 2}})

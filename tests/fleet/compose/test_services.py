@@ -99,6 +99,15 @@ def test_ports() -> None:
     assert "::1 is reachable only from the machine" in notes(found)
 
 
+def test_many_ports_get_a_remedy() -> None:
+    def service(count: int) -> dict[str, Any]:
+        return {"web": {"ports": [{"target": port, "published": str(port)} for port in range(30_000, 30_000 + count)]}}
+
+    assert "network_mode" not in notes(project(service(100)))
+    assert "a process for each of these 3,001 ports; 'network_mode: host'" in notes(project(service(3001)))
+    assert "at most 4,096 ports, not 10,001; use 'network_mode: host'" in refusal(service(10_001))
+
+
 def test_services_keep_their_names_in_the_network() -> None:
     found = project({"My_DB": {}, "my-db": {"links": ["My_DB:sql"]}})
     assert {"NetworkAlias=My_DB", "NetworkAlias=sql"} <= lines(found, "my-db-2.container")
