@@ -5,14 +5,20 @@ from __future__ import annotations
 import re
 
 #: The sequences with which programs set colors, move the cursor, and mark titles and links.
+#: ``gateway/page/parts/logs.js`` removes the same ones.
 _TERMINAL_CODES = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[()][0-~])")
 #: How Node.js, Python and Java begin the line that names an exception.
 _EXCEPTION = re.compile(r"[\w.]*(?:Error|Exception)\b")
 
 
+def without_terminal_codes(output: str) -> str:
+    """Return the text that remains of an output without its colors and other terminal codes."""
+    return _TERMINAL_CODES.sub("", output)
+
+
 def joined(output: str) -> str:
     """Return all words of an output on one line, without terminal codes and other unprintable characters."""
-    text = _TERMINAL_CODES.sub("", output)
+    text = without_terminal_codes(output)
     if not text.isprintable():
         text = "".join(character if character.isprintable() else " " for character in text)
     return " ".join(text.split())

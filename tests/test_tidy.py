@@ -107,6 +107,7 @@ PURE_KERNEL = {
     "cbor",
     "documents",
     "errors",
+    "escapes",
     "findings",
     "host_port",
     "one_line",

@@ -5,13 +5,16 @@ from __future__ import annotations
 import json
 import shlex
 import sys
+from base64 import b64encode
 from pathlib import Path
+from typing import Any
 
 import click
 
 from actors.operator.verbs import kv as kv_verbs
+from kernel.escapes import escape
 
-from ..output.show import Answer, Table
+from ..output.show import Answer, Columns, Table, is_for_person
 from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die
 from ..usage.durations import Duration
 from ..usage.help import Group
@@ -19,7 +22,37 @@ from .options import answers, as_json_option, lists, pass_session
 
 prefix_option = click.option("--prefix", is_flag=True, help="Match every key that starts with KEY.")
 revision_option = click.option("--revision", default=0, help="Start watching at this revision; default: now.")
-_COLUMNS = [("KEY", "key"), ("VALUE", "value"), ("REVISION", "mod_revision")]
+escaped_option = click.option("--escaped", is_flag=True, help=r"Read \xNN in KEY as one byte, as 'kv ls' prints it.")
+
+
+def _name_of(item: dict[str, Any]) -> str:
+    return str(item.get("escaped_key") or item["key"])
+
+
+def _bytes_of(item: dict[str, Any]) -> bytes:
+    value = item["value"] or b""
+    return value if isinstance(value, bytes) else value.encode()
+
+
+def _printed_value(item: dict[str, Any]) -> bytes:
+    """The value itself for a program.  For a person it is escaped, except for the newlines within it."""
+    value = _bytes_of(item)
+    if not is_for_person():
+        return value
+    inner = value.rstrip(b"\n")
+    lines = [escape(line) for line in inner.split(b"\n")]
+    return ("\n".join(lines) + escape(value.removeprefix(inner))).encode()
+
+
+def _for_json(item: dict[str, Any]) -> dict[str, Any]:
+    """JSON has no bytes, so a value that is not UTF-8 is given in Base64 as well."""
+    value = item["value"]
+    if not isinstance(value, bytes):
+        return item
+    return item | {"value": value.decode(errors="replace"), "value_base64": b64encode(value).decode()}
+
+
+_COLUMNS: Columns = [("KEY", _name_of), ("VALUE", lambda item: escape(_bytes_of(item))), ("REVISION", "mod_revision")]
 
 
 @click.group(cls=Group)
@@ -30,17 +63,20 @@ def kv() -> None:
 @kv.command("get")
 @click.argument("key")
 @click.option("--local", "stale", is_flag=True, help="Read from the host's local replica, which may be stale.")
+@escaped_option
 @answers
 @pass_session
-def kv_get(session: ClientSession, key: str, stale: bool) -> Answer:
+def kv_get(session: ClientSession, key: str, stale: bool, escaped: bool) -> Answer:
     """Print the value of a key; exit with 1 if there is none."""
     if session.is_http:
-        value = _http_get(session, key)
-        return Answer({"key": key, "value": value}, value)
-    item = session.call(kv_verbs.GET(key=key, local=stale))
+        if escaped:
+            die("--escaped needs an administrator's context; it does not work with an HTTP endpoint", USAGE)
+        item = {"key": key, "value": _http_get(session, key)}
+    else:
+        item = session.call(kv_verbs.GET(key=key, local=stale, escaped=escaped))
     if item is None:
         die(f"no key {key}", FAILED)
-    return Answer(item, item["value"])
+    return Answer(_for_json(item), _printed_value(item))
 
 
 def _http_get(session: ClientSession, key: str) -> str:
@@ -69,14 +105,15 @@ def kv_put(session: ClientSession, key: str, value: str, ttl: float | None) -> A
 @kv.command("del")
 @click.argument("key")
 @prefix_option
+@escaped_option
 @answers
 @pass_session
-def kv_del(session: ClientSession, key: str, prefix: bool) -> Answer:
+def kv_del(session: ClientSession, key: str, prefix: bool, escaped: bool) -> Answer:
     """Delete keys, and print how many were deleted.
 
     Exits with 1 if no key matched.
     """
-    answer = session.call(kv_verbs.DELETE(key=key, prefix=prefix))
+    answer = session.call(kv_verbs.DELETE.of(kv_verbs.DeleteArguments(key, prefix, escaped)))
     return Answer(answer, str(answer["deleted"]), status=0 if answer["deleted"] else FAILED)
 
 
@@ -87,7 +124,7 @@ def kv_del(session: ClientSession, key: str, prefix: bool) -> Answer:
 def kv_ls(session: ClientSession, prefix: str) -> Answer:
     """List keys that start with PREFIX, and their values."""
     items = session.call(kv_verbs.LIST(key=prefix))["items"]
-    return Answer(items, Table(items, _COLUMNS))
+    return Answer([_for_json(item) for item in items], Table(items, _COLUMNS))
 
 
 @kv.command("watch")
@@ -105,9 +142,10 @@ def kv_watch(session: ClientSession, key: str, prefix: bool, revision: int, coun
         revision = answer["revision"] + 1
         for event in answer["events"]:
             if as_json:
-                click.echo(json.dumps(event, default=str))
+                click.echo(json.dumps(_for_json(event)))
             else:
-                click.echo(f"{event['type'].upper()} {event['key']} {event['value'] or ''}".rstrip())
+                words = (event["type"].upper().encode(), _name_of(event).encode(), _printed_value(event))
+                click.echo(b" ".join(filter(None, words)))
             seen += 1
             if count and seen >= count:
                 return

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Iterable, Iterator
+from itertools import groupby
 from typing import Any
 
 import click
@@ -12,10 +13,11 @@ from click.core import ParameterSource
 
 from actors.operator.verbs import app as app_verbs
 from fleet.workloads import LogFilter
+from kernel.one_line import without_terminal_codes
 
 from ..moments import time_range
 from ..output import show
-from ..session import USAGE, ClientSession, die
+from ..session import USAGE, ClientSession, die, warn
 from ..units.arguments import resolve
 from ..units.log_reader import Line, LogReader
 from . import complete
@@ -130,8 +132,10 @@ def _print_logs(
     found = reader.everything(begin, following) if is_whole else reader.last(lines)
     if as_json and not following:
         _print(_array(found))
+        if reader.gap:
+            warn(reader.gap.notice)
         return
-    _print(_row(line, as_json, reader.has_several) for line in found)
+    _print_around_gap(reader, found, as_json)
     discovered_at = time.monotonic()
     while following:
         if is_due := time.monotonic() - discovered_at > DISCOVER_S:
@@ -141,11 +145,20 @@ def _print_logs(
             time.sleep(FOLLOW_S)
 
 
+def _print_around_gap(reader: LogReader, lines: Iterable[Line], as_json: bool) -> None:
+    gap = reader.gap
+    for is_above, stretch in groupby(lines, lambda line: gap is not None and line.time < gap.time):
+        _print(_row(line, as_json, reader.has_several) for line in stretch)
+        if gap and is_above:
+            warn(gap.notice)
+
+
 def _row(line: Line, as_json: bool, with_name: bool) -> str:
     if as_json:
         return f"{json.dumps(line._asdict())}\n"
     name = f"{line.unit} " if with_name else ""
-    return f"{show.stamp(line.time)} {name}{line.text}\n"
+    text = without_terminal_codes(line.text) if show.is_for_person() else line.text
+    return f"{show.stamp(line.time)} {name}{text}\n"
 
 
 def _array(lines: Iterable[Line]) -> Iterator[str]:

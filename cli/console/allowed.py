@@ -22,6 +22,7 @@ from actors.operator.verbs import (
     volume,
 )
 from brain.store import OWN_PREFIX
+from kernel.escapes import unescape
 
 #: These change nothing, so they may be sent again.
 VIEWS = frozenset(
@@ -83,7 +84,7 @@ def check(command: Command) -> None:
     """Raise :class:`Forbidden` unless the page may send a command."""
     if command.verb not in VIEWS and command.verb not in ACTIONS:
         raise Forbidden(f"the console does not offer {command.verb[:60]!r}; use the command line")
-    if command.verb == kv.GET.name and str(command.args.get("key")).startswith(OWN_PREFIX.decode()):
+    if command.verb == kv.GET.name and unescape(str(command.args.get("key"))).startswith(OWN_PREFIX):
         raise Forbidden(f"the console does not show Argosy's own keys, below {OWN_PREFIX.decode()}")
     if command.verb == volume.BACKUPS.name and command.args.get("repository"):  # it would get the stored password
         raise Forbidden("the console lists only the repository that a volume is backed up to")

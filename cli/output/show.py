@@ -69,7 +69,7 @@ class Answer:
     def __init__(
         self,
         data: Any,
-        *parts: str | Table,
+        *parts: str | bytes | Table,
         warnings: Iterable[str] = (),
         error: str = "",
         hint: str = "",
@@ -95,7 +95,7 @@ class Answer:
             print_json(self.data)
         else:
             for part in self.parts:
-                click.echo(part) if isinstance(part, str) else table(part.rows, part.columns)
+                table(part.rows, part.columns) if isinstance(part, Table) else click.echo(part)
             if self.error:
                 warn(self.error)
             if self.hint and sys.stdout.isatty():

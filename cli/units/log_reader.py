@@ -41,6 +41,13 @@ class Line(NamedTuple):
     text: str
 
 
+class Gap(NamedTuple):
+    """Merged lines are complete only from ``time`` on; ``notice`` says so."""
+
+    time: float
+    notice: str
+
+
 class _Page(msgspec.Struct):
     """A part of the log of a unit on a machine, as a host answers."""
 
@@ -86,6 +93,7 @@ class LogReader:
         self._since = 0.0
         self._joined: set[str] = set()  # sources that were found while following
         self.has_several = False  # logs
+        self.gap: Gap | None = None  # in the lines of `last`
 
     def last(self, count: int) -> Iterator[Line]:
         """The last lines of each log; a search includes the machines that the units have left."""
@@ -98,6 +106,7 @@ class LogReader:
         pages = answer.streams
         for page in pages:
             self._report(page if count else replace(page, notices=[]))
+        self.gap = _gap_in(pages, count)
         return _merged(page.lines(0.0, search.until) for page in pages if count)
 
     def everything(self, since: float, is_followed: bool = False) -> Iterator[Line]:
@@ -200,6 +209,19 @@ class LogReader:
         if len(page.rows) == LAST_LINES:
             page.notices = [f"lines before the last {LAST_LINES} may be missing"]
         return page
+
+
+def _gap_in(pages: list[_Page], count: int) -> Gap | None:
+    """Where the last ``count`` lines of a busy log begin, if lines of other logs come before them."""
+    full = [page for page in pages if len(page.rows) == count]
+    if not count or not full:
+        return None
+    busiest = max(full, key=lambda page: page.rows[0][0])
+    begins = busiest.rows[0][0]
+    if all(page.rows[0][0] >= begins for page in pages if page.rows):
+        return None
+    notice = f"only the last {count} lines of {busiest.unit} are shown, so lines may be missing above; use --since"
+    return Gap(begins, notice)
 
 
 def _merged(logs: Iterable[Iterable[Line]]) -> Iterator[Line]:

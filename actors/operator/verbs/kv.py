@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any
 
 from msgspec import Struct
+
+from fleet.version import ESCAPES_KEYS, Since
 
 from ..arguments import Arguments
 from ..verb import Verb
 
 
 class GetArguments(Arguments, frozen=True):
-    """``local``: as this host knows it, also without a quorum."""
+    r"""``local``: as this host knows it, also without a quorum; ``escaped``: ``\xNN`` in the key stands for a byte."""
 
     key: str
     local: bool = False
+    escaped: bool = False
 
 
 class ListKeysArguments(Arguments, frozen=True):
@@ -31,6 +34,7 @@ class BrowseArguments(Arguments, frozen=True):
     prefix: str = ""
     after: str = ""
     limit: int = 100
+    escaped: bool = False
 
 
 class WatchArguments(Arguments, frozen=True):
@@ -55,6 +59,7 @@ class DeleteArguments(Arguments, frozen=True):
 
     key: str
     prefix: bool = False
+    escaped: Annotated[bool, Since(ESCAPES_KEYS)] = False
 
 
 class ListedKey(Struct):

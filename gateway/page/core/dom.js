@@ -75,8 +75,8 @@ function update(node, child) {
   state.attributes = attributes;
   if (child.children.length || !draw) patch(node, child.children);
   if (value !== undefined && value !== state.value) {
-    if (node !== document.activeElement || node.tagName === "SELECT") node.value = value; // never while somebody types
-    if (node.value === String(value)) state.value = value;
+    node.value = value;
+    state.value = value;
   }
   draw?.(node);
 }

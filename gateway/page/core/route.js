@@ -32,7 +32,7 @@ export function go(target) {
   location.hash = target;
 }
 
-/** Changes filters without an entry in the browser's history, as for each letter of a search. */
+/** Changes filters without an entry in the browser's history, as for each letter of a search. No event follows. */
 export function refine(filters) {
-  location.replace(changed(filters));
+  history.replaceState(null, "", changed(filters));
 }

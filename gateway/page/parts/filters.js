@@ -3,22 +3,41 @@
 import { h } from "../core/dom.js";
 import { count, localTime, sentence } from "../core/format.js";
 import { bounds } from "../core/range.js";
+import { redraw } from "../core/redraw.js";
 import { changed, go, refine, route } from "../core/route.js";
 import { icon } from "./icons.js";
 import { toneOf } from "./states.js";
 
 const TYPING_MS = 250;
-let typing;
-addEventListener("hashchange", () => clearTimeout(typing));
+/** What was typed into search fields, by filter, until it is in the address. */
+let typed = {};
+let timer;
 
+function forgetTyped() {
+  clearTimeout(timer);
+  typed = {};
+}
+addEventListener("hashchange", forgetTyped);
+
+function applyTyped() {
+  refine(typed);
+  forgetTyped();
+  redraw();
+}
+
+/** A field that shows what is being typed, and otherwise the filter of the address. */
 export function searchField(label, name = "search") {
   const oninput = ({ target }) => {
-    clearTimeout(typing);
-    typing = setTimeout(() => refine({ [name]: target.value }), TYPING_MS);
+    typed[name] = target.value;
+    clearTimeout(timer);
+    timer = setTimeout(applyTyped, TYPING_MS);
   };
-  const value = route().query[name] ?? "";
+  const draw = (field) => {
+    const value = typed[name] ?? route().query[name] ?? "";
+    if (field.value !== value) field.value = value;
+  };
   return h("label", { class: "search" }, icon("search"),
-    h("input", { type: "search", placeholder: label, "aria-label": label, spellcheck: "false", value, oninput }));
+    h("input", { type: "search", placeholder: label, "aria-label": label, spellcheck: "false", draw, oninput }));
 }
 
 /** Those of the rows of which `textOf` has the words of the search field. */

@@ -55,9 +55,9 @@ export function releaseTable({ app, releases }) {
   return table([...releases].reverse(), (row) => row.release, [
     ["Release", (row) => row.release, "tight name"],
     ["State", (row) => badge(row.state), "tight"],
-    ["Began", (row) => at(row.began), "tight wide"],
+    ["Began", (row) => at(row.began), "tight"],
     ["Took", (row) => (row.ended ? duration(row.ended - row.began) : NOTHING), "number wide"],
-    ["By", (row) => row.who, "tight wide"],
+    ["By", (row) => row.who, "tight"],
     ["Changes", (row) => changes(app, row), "text"],
     ["", (row) => row.state === "superseded" && actionButton(rollBackApp(app, row.release)), "number"],
   ]);

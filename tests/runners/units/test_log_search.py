@@ -53,6 +53,16 @@ def test_both_directions_find_the_lines_of_earlier_stays(
     assert [line.time for line in search(tmp_path, wanted, after).lines] == times
 
 
+@pytest.mark.parametrize(
+    ("pattern", "times"), [("^ERROR: disk", [1]), ("31", [2]), (r"\e\[31m", [1]), (r"C:\\etc$", [3])]
+)
+def test_colours_are_searched_only_by_an_expression_that_names_them(
+    tmp_path: Path, pattern: str, times: list[int]
+) -> None:
+    write(tmp_path / "units" / "u.service", 1, b"\x1b[31mERROR\x1b[0m: disk full", b"31", b"C:\\etc\x1b[0m")
+    assert [line.time for line in search(tmp_path, LogFilter(pattern=pattern)).lines] == times
+
+
 def test_pages_without_a_match_are_passed_and_those_after_the_end_are_not_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,6 +9,7 @@ from brain import auth, commands
 from brain.store import OWN_PREFIX, Item, Store, prefix_end
 from fleet.records import SECRETS
 from kernel.errors import BadRequest
+from kernel.escapes import escape, unescape
 
 from ...arguments import PAGE_MAX
 from ...call import Call
@@ -24,8 +25,11 @@ WATCH_AGAIN_S = 0.05
 WATCH_REVISIONS_MAX = 2_000
 
 
-class KeyValue(Struct):
-    """A key as it is stored; ``value`` is text where it is UTF-8, and None after a deletion."""
+class KeyValue(Struct, omit_defaults=True):
+    """A key as it is stored; ``value`` is text where it is UTF-8, and None after a deletion.
+
+    ``escaped_key``: the exact name of a key that has bytes which need escapes.
+    """
 
     key: str
     value: str | bytes | None
@@ -33,6 +37,7 @@ class KeyValue(Struct):
     mod_revision: int
     version: int
     lease: int
+    escaped_key: str = ""
 
 
 def _shown(key: bytes, item: Item) -> KeyValue:
@@ -41,7 +46,13 @@ def _shown(key: bytes, item: Item) -> KeyValue:
         text: str | bytes = value.decode()
     except UnicodeDecodeError:
         text = value
-    return KeyValue(key.decode("utf-8", "replace"), text, item.create, item.mod, item.version, item.lease)
+    escaped = escape(key)
+    escaped_key = "" if escaped.encode() == key else escaped
+    return KeyValue(_text_of(key), text, item.create, item.mod, item.version, item.lease, escaped_key)
+
+
+def _text_of(key: bytes) -> str:
+    return key.decode(errors="backslashreplace")
 
 
 def _is_hidden(key: bytes, asked: bytes) -> bool:
@@ -49,15 +60,14 @@ def _is_hidden(key: bytes, asked: bytes) -> bool:
     return key.startswith(OWN_PREFIX) and not asked.startswith(OWN_PREFIX)
 
 
-def _checked(text: str) -> bytes:
-    key = text.encode()
-    if not key or len(key) > KEY_BYTES_MAX:
-        raise BadRequest(f"a key has 1 to {KEY_BYTES_MAX} bytes")
-    return key
+def _key_of(text: str, is_escaped: bool) -> bytes:
+    if not text:
+        raise BadRequest("a key has at least one byte")
+    return unescape(text) if is_escaped else text.encode()
 
 
-def _writable(text: str) -> bytes:
-    key = _checked(text)
+def _writable(text: str, is_escaped: bool = False) -> bytes:
+    key = _key_of(text, is_escaped)
     if key.startswith(OWN_PREFIX):
         raise BadRequest("keys below /_argosy/ are Argosy's own, and cannot be changed directly")
     return key
@@ -68,7 +78,7 @@ def _writable(text: str) -> bytes:
 
 async def get(call: Call, args: GetArguments) -> KeyValue | None:
     """One key."""
-    key = _checked(args.key)
+    key = _key_of(args.key, args.escaped)
 
     def read(store: Store) -> KeyValue | None:
         item = store.live.get(key)
@@ -119,10 +129,14 @@ class Folder(Struct):
 
 
 async def browse(call: Call, args: BrowseArguments) -> Folder:
-    """One level of the keys, with ``/`` as the separator, and without Argosy's own; an entry costs one lookup."""
+    """One level of the keys, with ``/`` as the separator, and without Argosy's own; an entry costs one lookup.
+
+    With ``escaped``, the prefix and the keys of the answer are in the form of :mod:`kernel.escapes`.
+    """
     if not 1 <= args.limit <= PAGE_MAX:
         raise BadRequest(f"limit: 1 to {PAGE_MAX}, not {args.limit}")
-    prefix = _checked(args.prefix) if args.prefix else b""
+    prefix = _key_of(args.prefix, args.escaped) if args.prefix else b""
+    name_of = escape if args.escaped else _text_of
     try:
         start = max(prefix, bytes.fromhex(args.after))  # a key need not be text
     except ValueError:
@@ -139,19 +153,17 @@ async def browse(call: Call, args: BrowseArguments) -> Folder:
             elif len(entries) == args.limit:
                 return Folder(entries, key.hex())
             elif (slash := key.find(b"/", len(prefix))) >= 0:
-                entries.append(FolderEntry(key[: slash + 1].decode("utf-8", "replace"), True))
+                entries.append(FolderEntry(name_of(key[: slash + 1]), True))
                 at = prefix_end(key[: slash + 1])
             else:
-                entries.append(
-                    FolderEntry(key.decode("utf-8", "replace"), False, len(item.value), item.mod, item.lease)
-                )
+                entries.append(FolderEntry(name_of(key), False, len(item.value), item.mod, item.lease))
                 at = key + b"\0"
         return Folder(entries, "")
 
     return await call.read(read, linearizable=False)
 
 
-class KeyEvent(KeyValue):
+class KeyEvent(KeyValue, kw_only=True):
     """``type``: ``put`` or ``delete``."""
 
     type: str
@@ -208,6 +220,8 @@ async def put(call: Call, args: PutArguments) -> dict[str, int]:
     if len(data) > VALUE_BYTES_MAX:
         raise BadRequest(f"a value has at most {VALUE_BYTES_MAX} bytes, this one {len(data)}")
     key = _writable(args.key)
+    if len(key) > KEY_BYTES_MAX:
+        raise BadRequest(f"a key has at most {KEY_BYTES_MAX} bytes, this one {len(key)}")
     if args.ttl is None:
         return {"revision": (await call.change(commands.put_leased(key, data, 0)))["revision"]}
     if not args.key.startswith("/"):
@@ -217,7 +231,7 @@ async def put(call: Call, args: PutArguments) -> dict[str, int]:
 
 async def delete(call: Call, args: DeleteArguments) -> dict[str, int]:
     """Delete keys; the revision of the change, and how many are gone."""
-    key = _writable(args.key)
+    key = _writable(args.key, args.escaped)
     if args.prefix and OWN_PREFIX.startswith(key):
         raise BadRequest("this prefix would delete Argosy's own keys")
     result = await call.change(commands.delete_range(key, prefix_end(key) if args.prefix else None))
