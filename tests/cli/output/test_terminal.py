@@ -21,6 +21,7 @@ from cli.output.terminal import visible, visible_line
 #: A window's title, a cleared screen, a hidden line, the one-byte form of ESC [, and reversed text.
 HOSTILE = "a[bold]b\x1b]0;title\x07\x1b[2J\rc\x9b8m\u202ed\\"
 SHOWN = "a[bold]b\\x1b]0;title\\x07\\x1b[2J\\x0dc\\x9b8m\\u202ed\\"
+SHOWN_AS_BYTES = "a[bold]b\\x1b]0;title\\x07\\x1b[2J\\x0dc\\xc2\\x9b8m\\xe2\\x80\\xaed\\"
 UNIT = {
     "unit": HOSTILE,
     "machine": HOSTILE,
@@ -172,7 +173,7 @@ def test_a_command_shows_control_characters(command: str, file: str) -> None:
     """Colours are the command's own; everything else is text."""
     said = run([file if word == "FILE" else word for word in command.split()], terminal=True)
     text = re.sub(r"\x1b\[[0-9;]*m", "", said).replace("\r\n", "\n")
-    assert SHOWN in text and "Traceback" not in text
+    assert (SHOWN_AS_BYTES if command == "kv get /k" else SHOWN) in text and "Traceback" not in text
     assert re.findall(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202e]", text) == []
 
 
