@@ -3,7 +3,7 @@
 Such output ends up in the reasons of releases, moves, quarantines and events, which are texts that any role may list.
 So an :class:`Output` becomes text only as a *quotation*, ``⟦output of UNIT: TEXT⟧``, which stays recognizable however
 the text around it is joined, stored or cut off.  Whatever hands a text out resolves its quotations for the receiver:
-the control actor by the caller's role, and alerts, the open web page and the host's log by withholding them all.
+the control actor by the caller's role, and alerts and the host's log by withholding them all.
 """
 
 from __future__ import annotations
@@ -54,11 +54,6 @@ def check_output(state: StateRecord) -> Output:
 def withheld(text: str) -> str:
     """Return a text without the output that it quotes."""
     return _resolved(text, _nobody, "")
-
-
-def withheld_in(answer: object) -> object:
-    """Return data without the output that its texts quote."""
-    return resolved_in(answer, _nobody)
 
 
 def resolved_in(answer: object, may_read: MayRead, application: str = "") -> object:

@@ -2,7 +2,7 @@
 
 The page is the console's, with only the verbs of :mod:`.public_views`.  Reading is
 for everybody who reaches the port, as with fleet's API; with authentication on, for its users.
-Logs and contents of units are not shown here: they may hold secrets.
+Every answer passes the allow-list of :mod:`.public_answers`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from actors.operator.verbs import deploy as deploy_verbs
 from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import unit as unit_verbs
-from fleet._output import withheld_in
 from fleet.severity import severity, up_and_wanted
 from fleet.version import VERSION
 from kernel.address import Address
@@ -32,6 +31,7 @@ from .backend import Backend
 from .http.request import Request
 from .page_calls import Reply
 from .page_files import HEADERS
+from .public_answers import OVERVIEW
 from .public_views import PublicViews
 from .v2.keys import identify
 
@@ -49,23 +49,6 @@ PARTS = {
     "locks": lock_verbs.STATUS(),
     "rollouts": deploy_verbs.ROLLOUTS(),
 }
-#: What of the cluster's status the page shows.
-_OF_CLUSTER = ("name", "leader", "term", "revision", "quorum_margin", "members", "last_seen_s")
-#: What of a unit's row the page shows; ages and process ids would make every overview differ.
-_SHOWN = (
-    "unit",
-    "machine",
-    "desired",
-    "active",
-    "sub",
-    "health",
-    "restarts",
-    "hash",
-    "result",
-    "ports",
-    "waits",
-    "completed",
-)
 
 
 def is_page(path: str) -> bool:
@@ -79,11 +62,10 @@ def overview_of(parts: dict[str, Any]) -> dict[str, Any]:
     order = sorted(units, key=_urgency)
     counts = Counter(map(_counted_as, units))
     up, wanted = up_and_wanted(units)
-    cluster = parts["cluster"]
-    return {
-        "cluster": None if cluster is None else {key: cluster[key] for key in _OF_CLUSTER if key in cluster},
-        "machines": [{k: v for k, v in row.items() if k != "last_seen_s"} for row in parts["machines"] or []],
-        "units": [{key: row[key] for key in _SHOWN if key in row} for row in order[:ROWS_MAX]],
+    overview = {
+        "cluster": parts["cluster"],
+        "machines": parts["machines"] or [],
+        "units": order[:ROWS_MAX],
         "units_in_all": len(units),
         "counts": dict(counts),
         "up": up,
@@ -92,6 +74,8 @@ def overview_of(parts: dict[str, Any]) -> dict[str, Any]:
         "rollouts": [row for row in parts["rollouts"] or [] if not row["ended"]],
         "trouble": sorted(name for name in PARTS if parts[name] is None),
     }
+    shown: dict[str, Any] = OVERVIEW(overview)
+    return shown
 
 
 def _urgency(row: dict[str, Any]) -> tuple[int, str]:
@@ -130,7 +114,7 @@ class OverviewCache:
 
     def _taker(self, parts: dict[str, Any], name: str) -> Callable[[Any, BaseException | None], None]:
         def take(value: Any, error: BaseException | None) -> None:
-            parts[name] = withheld_in(value) if error is None else None
+            parts[name] = value if error is None else None
             if len(parts) == len(PARTS):
                 self._done(parts)
 

@@ -1,4 +1,4 @@
-"""The calls of the page on the open port: visitors share them, they are limited, and they name no sites."""
+"""The calls of the page on the open port: visitors share them, and they are limited."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ import pytest
 
 from actors.operator.command import Command
 from fleet.events.rows import EventRow
-from fleet.troubles.trouble import Incident, Kind, Severity, Subject, Trouble, Troubles
 from gateway.page_calls import Reply
 from gateway.public_views import CALLS_MAX, SHARED_S, PublicViews
 from gateway.web import Page, PageRequest
@@ -54,22 +53,6 @@ def test_calls_at_once_are_limited() -> None:
     visitors.asked.pop()(None, TimeoutError())
     visitors.call("machine.page")
     assert len(visitors.asked) == CALLS_MAX
-
-
-def test_troubles_are_shown_without_the_names_of_sites() -> None:
-    texts = dict.fromkeys(("id", "name", "summary", "reason", "remedy", "fix", "details"), "payroll.example.org")
-    troubles = [
-        Trouble(kind=kind, severity=Severity.CRITICAL, subject=subject, **texts)
-        for kind, subject in ((Kind.ROUTE_DOWN, Subject.ROUTE), (Kind.CERTIFICATE, Subject.CERTIFICATE))
-    ]
-    incident = Incident(id="site-lost/a", summary="", reason="", remedy="", fix="", consequences=(troubles[0].id,))
-    visitors = Visitors()
-    visitors.call("troubles")
-    visitors.asked.pop()(msgspec.to_builtins(Troubles(troubles, incidents=[incident])), None)
-    (reply,) = visitors.replies
-    assert b"payroll" not in reply.body
-    assert [one["severity"] for one in json.loads(reply.body)["troubles"]] == ["critical"] * 2
-    assert len(json.loads(reply.body)["incidents"][0]["consequences"]) == 1
 
 
 def test_events_are_shown_without_what_programs_have_said() -> None:

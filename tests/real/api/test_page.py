@@ -96,7 +96,7 @@ def _overview(cluster: Cluster) -> Any:
 def test_the_page_explains_units_and_resumes_events(shown: Cluster) -> None:
     """The details of one unit, and events from a revision on."""
     why = get(shown, "/ui/v1/unit?name=homeless.service").json()
-    assert why["reason"] == "no machine qualifies" and "planet" in why["machines"]["m1"]
+    assert why["reason"] == "no machine qualifies" and why["machines"]["m1"] == "may not run it"
     past = get(shown, "/ui/v1/events").json()
     assert any(row["unit"] == "broken.service" for row in past["rows"])
     assert not any("exit status" in row["reason"] for row in past["rows"])
@@ -144,7 +144,7 @@ def test_a_browser_renders_the_page(shown: Cluster) -> None:
         expect(page.get_by_role("cell", name="leader")).to_have_count(1)
         page.locator(".troubles").get_by_role("link", name="homeless.service").click()
         page.get_by_role("link", name="Placement").click()
-        expect(page.get_by_role("row").filter(has_text="planet")).to_have_count(3)
+        expect(page.get_by_role("row").filter(has_text="may not run it")).to_have_count(3)
         expect(page.locator(".tabs a")).to_have_text(["Overview", "Events", "Placement"])
         expect(page.get_by_role("link", name="Keys")).to_have_count(0)
         expect(page.get_by_role("button", name="Restart", exact=True)).to_have_count(0)

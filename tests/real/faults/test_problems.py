@@ -58,8 +58,7 @@ def test_a_full_disk_is_reported_everywhere_until_space_is_freed(
 ) -> None:
     name = f"h{full}"
     with filled(pair.folder / name):
-        (text,) = wait_until("the problem", lambda: _problems(pair).get(name))
-        assert text.startswith(f"disk full: {pair.folder / name}")
+        assert wait_until("the problem", lambda: _problems(pair).get(name)) == ["disk full"]
         assert _health(pair, full) == 503
         wait_until("the other machine to be healthy", lambda: _health(pair, other) == 200)
         assert {"argosy_machine_cannot_write 1.0", 'argosy_machine_problem{source="disk"} 1.0'} <= {
@@ -67,8 +66,9 @@ def test_a_full_disk_is_reported_everywhere_until_space_is_freed(
         }
         seen = pair.json("top")
         assert seen["cluster"]["quorum_margin"] == margin
+        ((text,),) = (row["problems"] for row in seen["machines"] if row["name"] == name)
+        assert text.startswith(f"disk full: {pair.folder / name}")
         assert seen["cluster"]["problems"] == [{"machine": name, "text": text}]
-        assert [row["problems"] for row in seen["machines"] if row["name"] == name] == [[text]]
     wait_until("the problem to end", lambda: not _problems(pair) and _health(pair, full) == 200)
     assert "argosy_machine_cannot_write 0.0" in _metrics(pair, full)
     log = (pair.folder / f"{name}.log").read_text()

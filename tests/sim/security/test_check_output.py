@@ -118,8 +118,7 @@ def test_the_open_page_withholds_the_output_in_all_its_views(bank: Bank) -> None
     bank.fail_check()
     views = {verb: bank.public_view(verb) for verb in VERBS}
     assert {verb for verb, body in views.items() if "hunter2" in body or "⟦" in body} == set()
-    assert json.loads(views["unit.why"])["reason"].endswith(f"[the output of {UNIT} is withheld]")
-    assert f"[the output of {UNIT} is withheld]" in views["troubles"]
+    assert f"unhealthy unit {UNIT}" in [trouble["summary"] for trouble in json.loads(views["troubles"])["troubles"]]
 
 
 def test_an_operator_learns_why_a_new_service_has_failed_after_it_is_gone(bank: Bank) -> None:
