@@ -156,9 +156,7 @@ ANSWERS: dict[str, Rule] = {
         troubles=_troubles, omitted=_TABLE, unchecked=_by_name(lambda _: "'argosy doctor' says why")
     ),
     unit.HISTORY.name: _each(_fields("time machine event", detail=_blank)),
-    unit.PAGE.name: _fields(
-        "total pending", counts=_TABLE, rows=_each(_fields(f"{_OF_UNIT} {_OF_RUN}", ports=_TABLE))
-    ),
+    unit.PAGE.name: _fields("total pending", counts=_TABLE, rows=_each(_fields(f"{_OF_UNIT} {_OF_RUN}", ports=_TABLE))),
     unit.WHY.name: _fields(
         "unit criterion",
         choice=_blank,

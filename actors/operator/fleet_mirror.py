@@ -433,8 +433,10 @@ class FleetMirror:
         return [machine for index in self._indexed.by_unit.values() for machine in index.machines(unit)]
 
     def count_placed(self, machine: str) -> int:
-        """The number of units that are placed on a machine."""
-        return self._indexed.by_unit[PLACES].count(machine)
+        """The number of units that are placed on a machine.  A lost ingress does not count."""
+        placed = self._indexed.by_unit[PLACES]
+        lost = [] if self.is_alive(machine) else [unit for unit in INGRESS_UNITS if machine in placed.machines(unit)]
+        return placed.count(machine) - len(lost)
 
     def has_units(self, machine: str) -> bool:
         """Whether any unit is placed on a machine, or still stopping there; the storage's daemons do not count."""

@@ -371,6 +371,7 @@ _ROWS = (
     _define(trouble_verbs.LIST, LOOK, troubles.list_troubles),
     _define(trouble_verbs.LIST_HERE, ADMINISTER, troubles.list_here, is_logged=False),
     _define(trouble_verbs.DOCTOR, LOOK, doctor.check),
+    _define(trouble_verbs.RECHECK, LOOK, doctor.recheck),
     _define(trouble_verbs.ACCEPT, ADMINISTER, _accepted_advice.change),
     _define(distance_verbs.ROUND_TRIPS_HERE, ADMINISTER, distances.measure_here, is_logged=False),
     _define(distance_verbs.FOLLOW_HERE, ADMINISTER, following.follow_data, is_logged=False),

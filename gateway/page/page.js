@@ -13,7 +13,7 @@ import { actionDialog } from "./parts/dialog.js";
 import { heading, loaded, notice } from "./parts/layout.js";
 import { sidebar } from "./parts/sidebar.js";
 import { toastArea } from "./parts/toast.js";
-import { askTroubles } from "./parts/troubles.js";
+import { askProblems } from "./parts/troubles.js";
 import { SECTIONS } from "./sections.js";
 
 const TICK_MS = 1000, SESSION_MS = 60000;
@@ -49,7 +49,8 @@ function draw() {
     actionDialog(),
     toastArea(),
   ]);
-  const troubles = askTroubles().value?.troubles.length, sign = state.warning ? "⚠ " : troubles ? `(${troubles}) ` : "";
+  const problems = askProblems().length;
+  const sign = state.warning ? "⚠ " : problems ? `(${problems}) ` : "";
   document.title = `${sign}${place.name || SECTIONS.get(place.section)?.title || "Not found"} · Argosy`;
   if (shownPath !== null && shownPath !== path) {
     scrollTo(0, 0);

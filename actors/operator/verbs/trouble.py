@@ -22,6 +22,13 @@ class TroublesArguments(Arguments, frozen=True):
     with_held: bool = False
 
 
+class RecheckArguments(Arguments, frozen=True):
+    """``finding``: the first part of the id of a failure, such as ``stopped``.  ``app``: only those of this one."""
+
+    finding: str
+    app: str = ""
+
+
 class ProbeArguments(Arguments, frozen=True):
     """``machines``: the ids of those that a host should try to reach."""
 
@@ -44,6 +51,7 @@ class AcceptArguments(Arguments, frozen=True):
 LIST = Verb("troubles", TroublesArguments)
 LIST_HERE = Verb("host.troubles", TroublesArguments)
 DOCTOR = Verb("doctor", Arguments)
+RECHECK = Verb("doctor.recheck", RecheckArguments)
 ACCEPT = Verb("doctor.accept", AcceptArguments).answering(list[str])
 CLOCK_HERE = Verb("host.clock", Arguments)
 PROBE_HERE = Verb("host.probe", ProbeArguments)

@@ -1,6 +1,6 @@
 // The tables of applications, units and machines, which several views show.
 
-import { call } from "../core/api.js";
+import { call, isConsole } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { bytes, count, decimal, duration, percent } from "../core/format.js";
 import { watch } from "../core/queries.js";
@@ -36,7 +36,7 @@ export const APP_COLUMNS = [
   ["State", (row) => badge(row.state), "tight"],
   ["Healthy", (row) => `${count(row.healthy)} / ${count(row.units)}`, "number"],
   ["Release", (row) => row.release || NOTHING, "number wide"],
-  ["Detail", (row) => faint(row.detail), "text wide"],
+  isConsole && ["Detail", (row) => faint(row.detail), "text wide"],
 ];
 
 /** `without`: titles of columns to leave out. */

@@ -7,12 +7,12 @@ import { address } from "../core/route.js";
 import { toggleTheme } from "../core/theme.js";
 import { copy } from "./copy.js";
 import { icon } from "./icons.js";
-import { askTroubles } from "./troubles.js";
+import { askProblems } from "./troubles.js";
 
 const NAME_MS = 60000;
 
 function troubleCount() {
-  const troubles = askTroubles().value?.troubles ?? [];
+  const troubles = askProblems();
   const tone = troubles.some(({ severity }) => severity === "critical") ? "bad" : "warn";
   return troubles.length > 0 && h("span", { class: `count ${tone}`, title: "Problems" }, troubles.length);
 }

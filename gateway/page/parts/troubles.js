@@ -2,7 +2,7 @@
 
 import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { count, quoted, sentence } from "../core/format.js";
+import { count, now, quoted, sentence } from "../core/format.js";
 import { ask, SELDOM_MS } from "../core/queries.js";
 import { askIfAllowed } from "../core/rights.js";
 import { address } from "../core/route.js";
@@ -15,31 +15,57 @@ import { ago, at, faint, link, loaded, machineLink, panel } from "./layout.js";
 import { table } from "./table.js";
 
 const RECENT_EVENTS = 300, RECENT_ROWS = 8, ADVICE_MS = 60000;
+/** Seconds after which a finding shows its age. */
+const FRESH_S = 5;
 
 export const askTroubles = () => ask("troubles");
 
-/** Troubles are left out, because they are asked for more often than other findings. */
-function sorted(findings) {
-  const others = findings.filter(({ is_trouble }) => !is_trouble);
-  const hasFailed = ({ is_failure, severity }) => is_failure || severity === "critical";
-  return { failures: others.filter(hasFailed), advice: others.filter((finding) => !hasFailed(finding)) };
+const dated = (findings, query) => findings.map((finding) => ({ ...finding, checked: query.answeredAt / 1000 }));
+
+/** A whole report is costly and seldom asked for, so only the checks that have failed are repeated as often as troubles. */
+function rechecked(failures, app) {
+  const byKind = Map.groupBy(failures, ({ id }) => id.split("/")[0]);
+  return [...byKind].flatMap(([finding, reported]) => {
+    const query = ask("doctor.recheck", { finding, app });
+    return query.value ? dated(query.value, query) : reported;
+  });
 }
 
-/** What `argosy doctor` finds besides the troubles: `failures`, and `advice`. Both are undefined while they are not known. */
+/** The `failures` and the `advice` among the findings in the answer to a query. Troubles have a query of their own. */
+function sorted(findings, query, app = "") {
+  const others = dated(findings.filter(({ is_trouble }) => !is_trouble), query);
+  const hasFailed = ({ is_failure, severity }) => is_failure || severity === "critical";
+  const troubles = new Set(askTroubles().value?.troubles.map(({ id }) => id));
+  return {
+    failures: rechecked(others.filter(hasFailed), app).filter(({ id }) => !troubles.has(id)),
+    advice: others.filter((finding) => !hasFailed(finding)),
+  };
+}
+
+/**
+ * What `argosy doctor` finds besides the troubles: `failures`, and `advice`. Both are undefined while they are not known.
+ * `report` is the query, which a host's own page lacks.
+ */
 export function askFindings() {
-  const report = may("doctor") ? ask("doctor", {}, ADVICE_MS).value : undefined;
-  if (!report) return {};
-  const { problems, missing = [], order = [] } = report;
+  if (!may("doctor")) return {};
+  const report = ask("doctor", {}, ADVICE_MS);
+  if (!report.value) return { report };
+  const { problems, missing = [], order = [] } = report.value;
   const ranks = new Map(order.map((id, rank) => [id, rank]));
   const rankOf = ({ id }) => ranks.get(id) ?? 0;
-  return sorted([...problems, ...missing].sort((first, second) => rankOf(first) - rankOf(second)));
+  const findings = [...problems, ...missing].sort((first, second) => rankOf(first) - rankOf(second));
+  return { report, ...sorted(findings, report) };
 }
 
 /** The same for one application, with the reasons why they may be incomplete. */
 export function askFindingsFor(name) {
-  const { findings, unchecked = [] } = askIfAllowed("app.status", { name, findings: true }, SELDOM_MS).value ?? {};
-  return { ...(findings && sorted(findings)), unchecked };
+  const query = askIfAllowed("app.status", { name, findings: true }, SELDOM_MS);
+  const { findings, unchecked = [] } = query.value ?? {};
+  return { ...(findings && sorted(findings, query, name)), unchecked };
 }
+
+/** All that is known to have failed: what the overview lists, and the sidebar and the tab's title count. */
+export const askProblems = () => [...(askTroubles().value?.troubles ?? []), ...(askFindings().failures ?? [])];
 
 function labelOf({ id, severity, is_precaution }) {
   if (!is_precaution) return severity;
@@ -68,12 +94,13 @@ function card(trouble, more) {
     && h("a", { class: "button", href: address("units", trouble.unit, { tab: "logs" }) }, "Log");
   const beginsWithName = trouble.summary.startsWith(`${trouble.name} `) || (trouble.app && trouble.summary.startsWith(trouble.app));
   const title = beginsWithName ? trouble.summary : sentence(trouble.summary);
+  const isOld = trouble.checked < now() - FRESH_S;
   return h("li", { class: `trouble ${tone}`, key: trouble.id },
     icon(tone),
     h("div", null,
       h("div", { class: "summary" },
         h("h3", null, trouble.subject ? link(addressOf(trouble), title) : title),
-        faint(labelOf(trouble), trouble.since && [" · ", ago(trouble.since)])),
+        faint(labelOf(trouble), trouble.since && [" · ", ago(trouble.since)], isOld && [" · checked ", ago(trouble.checked)])),
       trouble.reason && h("p", null, sentence(trouble.reason)),
       h("div", { class: "fix" }, faint(`${trouble.remedy}${trouble.fix ? ":" : "."}`),
         trouble.fix && command(trouble.fix), trouble.fix_on && faint(`as root on ${trouble.fix_on}`), action && actionButton(action), log),

@@ -7,26 +7,37 @@ import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
 import { askCluster } from "../parts/connection.js";
 import { icon } from "../parts/icons.js";
-import { appLink, at, heading, joined, link, loaded, machineLink, mono, notice, panel, unitLink } from "../parts/layout.js";
+import { ago, appLink, at, heading, joined, link, loaded, machineLink, mono, notice, panel, unitLink } from "../parts/layout.js";
 import { APP_COLUMNS, appName, byUrgency, machineTable } from "../parts/listings.js";
 import { REQUEST_COLUMNS, siteLinks } from "../parts/sites.js";
 import { badge, toneOf } from "../parts/states.js";
 import { table } from "../parts/table.js";
-import { advicePanel, askFindings, askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
+import { advicePanel, askFindings, askProblems, askTroubles, pastTrouble, troubleList } from "../parts/troubles.js";
 
 const ROWS = 8, SITES_SHOWN = 2;
 const SUBJECT_LINKS = { release: appLink, rollout: unitLink, restart: unitLink, drain: machineLink, update: machineLink };
 const LAST_DAY = { since: "24h", until: "" };
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
-function trouble(query, { failures = [], advice }) {
-  const calm = advice?.length === 0 ? "Nothing is wrong" : "Nothing has failed";
-  return panel("", loaded(query, ({ troubles, omitted, unchecked }) => {
-    const reasons = [...new Set(Object.values(unchecked))], more = sum(Object.values(omitted));
-    const isCalm = !troubles.length && !failures.length && !reasons.length;
+/** What may be said if no problem is listed. Only a report of `doctor` shows that nothing has failed. */
+function verdict(troubles, { report, advice }) {
+  const calm = (text, note) => h("div", { class: "calm ok" }, icon("ok"), h("div", null, h("div", null, text), h("small", { class: "faint" }, note)));
+  if (!report) return calm(troubles.isStale ? "This page saw no problem" : "This page sees no problem", "argosy doctor checks more");
+  if (!report.value) return h("p", { class: "empty loading", "aria-busy": "true" }, "Checking the cluster…");
+  const checked = ["Last full check: ", ago(report.answeredAt / 1000)];
+  if (troubles.isStale || report.isStale) return calm("Nothing had failed when the cluster last responded", checked);
+  return calm(advice.length ? "Nothing has failed" : "Nothing is wrong", checked);
+}
+
+function trouble(query, findings) {
+  const problems = askProblems();
+  const failure = findings.report?.error?.message;
+  return panel("", loaded(query, ({ omitted, unchecked }) => {
+    const reasons = [...new Set([...Object.values(unchecked), failure].filter(Boolean))];
+    const more = sum(Object.values(omitted));
     return [
-      isCalm && h("div", { class: "calm ok" }, icon("ok"), query.isStale ? "Nothing had failed when the cluster last responded" : calm),
-      troubleList([...troubles, ...failures]),
+      !problems.length && !reasons.length && verdict(query, findings),
+      troubleList(problems),
       more > 0 && notice("warn", `${count(more)} more of the same kinds are not listed.`),
       reasons.map((why) => notice("warn", `Not everything could be checked: ${why}`)),
     ];
@@ -108,8 +119,8 @@ export function overview() {
   const current = troubles.value?.troubles ?? [];
   const isPast = (event) => !current.some(({ unit, name, since, reason }) =>
     [unit, name].includes(event.unit || event.app || event.machine)
-    && (event.time >= (since ?? 0) - 60 || event.text.includes(reason)));
-  const failed = current.length + (findings.failures?.length ?? 0);
+    && (event.time >= (since ?? 0) - 60 || (reason && event.text.includes(reason))));
+  const failed = askProblems().length;
   return [
     heading("Overview", { about: failed > 0 && `${plural(failed, "problem")} ${failed > 1 ? "need" : "needs"} attention` }),
     trouble(troubles, findings),

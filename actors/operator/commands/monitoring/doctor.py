@@ -24,6 +24,7 @@ from fleet.steering.dns import caveat
 from fleet.steering.records import DNS_SETTINGS, DnsSettings
 from fleet.storage.cluster import CLUSTER
 from fleet.troubles import advice, maintenance, old_copies, rehearsals, unsafe_backups
+from fleet.troubles.costs import row_of
 from fleet.troubles.distributions import of_distributions, of_programs
 from fleet.troubles.open_keys import of_listeners
 from fleet.troubles.report import PROBLEMS_MAX, Check, Findings, Problem, Report, as_problem, some
@@ -69,7 +70,7 @@ from ...troubles.network import MEMBERS_MAX, Network
 from ...troubles.probes import probe_all
 from ...troubles.stopped import stopped_services
 from ...verbs.cluster_status import ClusterStatus
-from ...verbs.trouble import ProbeArguments, TroublesArguments
+from ...verbs.trouble import ProbeArguments, RecheckArguments, TroublesArguments
 from ..backup import cluster_backups
 from ..machine.cluster import show_status
 from ..traffic.site_outages import unserved_sites
@@ -143,6 +144,26 @@ async def check(call: Call, _: Arguments) -> Report:
     if not status.leader:
         findings.skip_rest("the cluster has no leader")
     return await _report(call, findings)
+
+
+async def recheck(call: Call, args: RecheckArguments) -> list[Problem] | None:
+    """Return the failures of one kind, by making only the check that finds them.
+
+    The answer is None if that check is too costly to be repeated every few seconds.
+    """
+    if args.finding not in _RECHECKS:
+        return None
+    await call.fleet.wait_until_ready()
+    findings = Findings(args.app)
+    status = await show_status(call, Arguments())
+    await call.actor.sleep(0)
+    network = Network(call, status)
+    if args.finding in _OF_PROBES or not status.leader:
+        await network.probe()
+    exam = _Examination(call, findings, Troubles([]), status, network, voters_of(status, network.silent()))
+    await _run([_RECHECKS[args.finding]], exam)
+    report = await _report(call, findings)
+    return [finding for finding in report.findings if row_of(finding.id) == args.finding and not finding.is_advice]
 
 
 async def _run(rows: Sequence[_Row], exam: _Examination) -> None:
@@ -273,15 +294,13 @@ async def _check_machines(
     fleet = call.fleet
     findings.made(Check.MACHINES)
     await call.actor.sleep(0)
-    findings.made(Check.VERSIONS, advice.of_versions(list(machines.values())))
-    findings.add(list(of_distributions(list(machines.values()))))
-    findings.add(list(of_programs(list(machines.values()), await _unused_programs(call))))
+    await _check_software(call, findings)
     exposed = of_listeners(machines.values())
     if exposed and not await call.read(lambda store: auth.state_of(store).enabled, linearizable=False):
         findings.add(exposed)
     findings.add(advice.of_ingresses(await _default_ingresses(call, machines)))
     await _note_dns_provider(call, findings)
-    findings.made(Check.CERTIFICATES, advice.of_host_certificates(machines, call.wall()))
+    findings.made(Check.CERTIFICATES, await _host_certificates(call))
     deadline = call.actor.now() + FIGURES_S
     while True:
         low, unseen = await low_disks(call, troubles.troubles)
@@ -292,6 +311,21 @@ async def _check_machines(
     findings.made(Check.DISKS, [as_problem(trouble) for trouble in low])
     if unseen:
         findings.skip(Check.DISKS, f"{some(map(fleet.machine_name, unseen))}: no current usage data")
+
+
+async def _check_software(call: Call, findings: Findings) -> None:
+    machines = list(call.fleet.machines().values())
+    findings.made(Check.VERSIONS, advice.of_versions(machines))
+    findings.add(list(of_distributions(machines)))
+    findings.add(list(of_programs(machines, await _unused_programs(call))))
+
+
+async def _host_certificates(call: Call) -> list[Problem]:
+    return advice.of_host_certificates(call.fleet.machines(), call.wall())
+
+
+async def _check_tailscale(call: Call, findings: Findings) -> None:
+    await _other_networks.check(call, findings, await list_troubles(call, TroublesArguments()))
 
 
 async def _note_dns_provider(call: Call, findings: Findings) -> None:
@@ -423,3 +457,21 @@ _CHECKS_OF_RECORDS = (
     _adding(_check_targets, needs_leader=True),
     _adding(failover.check, needs_leader=True),
 )
+#: The failures that only probes find.
+_OF_PROBES = ("unreachable", "clock")
+#: The least that must be checked to find each kind of failure.  Checks that search or ask many machines are left out.
+_RECHECKS = {
+    **dict.fromkeys((*_OF_PROBES, "no-quorum", "quorum-margin", "authority"), _Row(_check_cluster)),
+    **dict.fromkeys(("versions", "systems", "program"), _adding(_check_software)),
+    **dict.fromkeys(("maintenance", "update", "update-search"), _adding(_check_rehearsals, needs_leader=True)),
+    "certificate": _listing(_host_certificates),
+    "image-gone": _listing(losses.lost_images, needs_leader=True),
+    "no-ingress": _listing(unserved_sites, needs_leader=True),
+    "notification": _adding(_check_targets, needs_leader=True),
+    "rebuild": _Row(lambda exam: cluster_backups.check(exam.call, exam.findings, set()), needs_leader=True),
+    "shared-database": _listing(shared_data.problems, needs_leader=True),
+    "shared-names": _listing(shared_names.problems, needs_leader=True),
+    "stopped": _listing(stopped_services, needs_leader=True),
+    "tailscale": _adding(_check_tailscale, needs_leader=True),
+    "void-grant": _listing(losses.void_grants, needs_leader=True),
+}
