@@ -53,6 +53,7 @@ VIEWS = frozenset(
         service.LIST,
         trouble.DOCTOR,
         trouble.LIST,
+        trouble.RECHECK,
         unit.CAT,
         unit.HISTORY,
         unit.LOGS,
