@@ -45,6 +45,13 @@ _CEPH_LANES = {
     "tests/real/sites/test_storage.py": "Ceph 2",
     "tests/real/storage/": "Ceph 2",
 }
+#: These take turns too.  The first two build and install whole distributions, which can stall a shared disk for longer
+#: than the visitors of the third are held.
+_INSTALLATION_LANE = (
+    "tests/real/install/test_debian_package.py",
+    "tests/real/install/test_demo.py",
+    "tests/real/apps/test_whole_site.py",
+)
 
 
 def add_options(parser: pytest.Parser) -> None:
@@ -74,6 +81,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(key=lambda item: sharers.index(_file(item)) if _file(item) in sharers else -1)
     for item in items:
         group = "the shared cluster" if _file(item) in sharers and _uses_cluster(item) else _group(item)
+        if _file(item) in _INSTALLATION_LANE:
+            group = "installations"
         group = ceph_lane(item.nodeid) or group
         if group:
             item.add_marker(pytest.mark.xdist_group(group))

@@ -98,7 +98,7 @@ def test_an_upload_keeps_its_database_as_long_as_the_route_says(project) -> None
 def test_no_request_fails_in_a_release_of_any_service(project) -> None:
     with uploads_to(project) as steady:
         output = project.deploy(EDITION="second")
-        assert "web stops first" in output and "refused" not in output
+        assert "web stops first" in output and "refused" not in output, output
         project.deploy(NGINX_EDITION="second")
         project.deploy(DB_EDITION="second")
     assert not steady.failures
