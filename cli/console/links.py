@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from queue import Empty, LifoQueue
 from typing import Protocol
@@ -46,12 +48,14 @@ class Links:
         self._endpoints = tuple(endpoints)  # the last good one first
         self._connect = connect
         self._idle: LifoQueue[_Link] = LifoQueue()
+        self._leaderless = ""  # the host that answers views, because the last search has found no leader
+        self._searching = threading.Lock()
 
     def view(self, command: Command) -> object:
         """Execute a command that changes nothing, once more if the link breaks; raises ``ArgosyError``."""
         try:
             try:
-                return self._send(self._take(TRUST_S), command, VIEW_S)
+                return self._send(self._take_for_view(), command, VIEW_S)
             except UnreachableError:
                 return self._send(self._take(0.0), command, VIEW_S)
         except (UnreachableError, ClientTimeout) as error:
@@ -78,6 +82,28 @@ class Links:
         self._idle.put(link)
         return answer
 
+    def _take_for_view(self) -> _Link:
+        """A link that is at hand.  Without a quorum, each search waits for the silent hosts, so views must not."""
+        endpoint = self._leaderless
+        if not endpoint:
+            return self._take(TRUST_S)
+        if self._searching.acquire(blocking=False):
+            threading.Thread(target=self._search, daemon=True).start()
+        with suppress(Empty):
+            while (link := self._idle.get_nowait()).endpoint != endpoint:
+                link.client.close()
+            return link
+        return _Link(endpoint, self._connect(endpoint), time.monotonic())
+
+    def _search(self) -> None:
+        """Look for a host that knows a leader, and pause before the next search."""
+        try:
+            with suppress(CodedError):  # The next view reports that no host answers.
+                self._open().client.close()
+            time.sleep(TRUST_S)
+        finally:
+            self._searching.release()
+
     def _take(self, trust_s: float) -> _Link:
         """An idle link if its host is still well, or else a new one."""
         try:
@@ -103,12 +129,13 @@ class Links:
         """A link to the first host that knows a leader; without a quorum, to the first that answers."""
         endpoints = self._endpoints
         reasons = []
-        leaderless = None
+        leaderless = ""
         for at, endpoint in enumerate(endpoints):
             client = self._connect(endpoint)
             try:
                 if _knows_leader(client):
                     self._endpoints = endpoints[at:] + endpoints[:at]
+                    self._leaderless = ""
                     return _Link(endpoint, client, time.monotonic())
                 leaderless = leaderless or endpoint
             except UnreachableError as error:
@@ -116,7 +143,8 @@ class Links:
             except ClientTimeout as error:
                 reasons.append(f"{endpoint}: {error}")
             client.close()
-        if leaderless is None:
+        self._leaderless = leaderless
+        if not leaderless:
             raise CodedError("unreachable", f"the cluster is not reachable: {'; '.join(reasons)}")
         return _Link(leaderless, self._connect(leaderless), time.monotonic())
 

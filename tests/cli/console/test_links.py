@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from dataclasses import dataclass, field
 
 import pytest
@@ -11,6 +12,8 @@ from cli.console import links
 from cli.console.links import Links
 from kernel.errors import ArgosyError
 from transport.client import ClientTimeout, UnreachableError
+
+from ...waiting import PATIENCE_S, wait_until
 
 VIEW, ACTION = Command("unit.page", {}), Command("unit.restart", {})
 
@@ -76,6 +79,28 @@ def test_a_host_that_hangs_or_is_cut_off_is_left(monkeypatch: pytest.MonkeyPatch
     assert pool.view(VIEW) == "a"
     first.leader = ""
     assert pool.view(VIEW) == "b", "without a quorum, any host shows what it knows"
+
+
+def test_without_a_quorum_views_do_not_wait_for_a_silent_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(links, "TRUST_S", 0.0)
+    pool, first, second = connected()
+    first.fault = ClientTimeout("no answer")
+    second.leader = ""
+    assert pool.view(VIEW) == "b"
+
+    is_back = threading.Event()
+
+    def ask_silent_host(message: Command, timeout: float) -> object:
+        assert is_back.is_set() or threading.current_thread() is not viewer, "a view waits for the silent host"
+        is_back.wait(PATIENCE_S)
+        return Host.ask(first, message, timeout)
+
+    viewer = threading.current_thread()
+    monkeypatch.setattr(first, "ask", ask_silent_host)
+    assert [pool.view(VIEW) for _ in range(3)] == ["b"] * 3
+    first.fault = None
+    is_back.set()
+    wait_until("the host that knows a leader", lambda: pool.view(VIEW) == "a")
 
 
 def test_every_endpoint_is_named_if_none_answers() -> None:
