@@ -546,8 +546,11 @@ class Service:
 
     def _has_obeyed_stop(self, how: Exit) -> bool:
         """Return whether an application's container has exited on request. Some servers then report an error status."""
-        is_service = self.spec.container is not None and bool(self.spec.application) and self.spec.type != "oneshot"
-        return is_service and not self.wanted and self.sub is Sub.STOP_SIGTERM and how.result == "exit-code"
+        container = self.spec.container
+        if container is None or not self.spec.application or self.spec.type == "oneshot":
+            return False
+        is_own_signal = how.result == "signal" and str(how) == container.stop_signal
+        return not self.wanted and self.sub is Sub.STOP_SIGTERM and (how.result == "exit-code" or is_own_signal)
 
     def _after_all(self) -> list[Action]:
         """Decide what follows the exit of the last process of a service whose main process is not known."""

@@ -448,6 +448,25 @@ def test_a_container_may_outlive_a_child_that_ran_out_of_memory(code: int, resul
     assert (service.result, service.sub is Sub.AUTO_RESTART) == (result, bool(code))
 
 
+@pytest.mark.parametrize(
+    ("how", "result"),
+    [
+        (Exit(signal=signal.SIGKILL), "success"),
+        (Exit(signal=signal.SIGSEGV), "signal"),
+        (Exit(signal=signal.SIGKILL, oom=True), "oom-kill"),
+    ],
+)
+def test_a_container_that_its_own_stop_signal_ends_has_not_failed(how: Exit, result: str) -> None:
+    text = "[Container]\nImage=x:1\nStopSignal=SIGKILL\n[X-Argosy]\nApplication=shop\n"
+    service = Service(parser.load("shop-web.service", text)[0])
+    service.start(0.0)
+    service.main_started()
+    service.stop()
+    service.ended("start.0", True, how)
+    service.group_empty()
+    assert service.result == result
+
+
 def test_the_variables_of_exec_stop_post() -> None:
     """EXIT_CODE and EXIT_STATUS of systemd.exec(5)."""
     assert Exit(code=3).variables == {"EXIT_CODE": "exited", "EXIT_STATUS": "3"}
