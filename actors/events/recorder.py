@@ -275,7 +275,7 @@ class EventRecorder(StoreClient):
             return []
         after = f" after {utc(known)}" if known else ""
         why = "has no leader" if is_current else "has not caught up with the cluster yet"
-        return [f"events{after} may be missing: this voter {why}"]
+        return [f"events{after} may be missing: the host that answers {why}"]
 
     # -- gaps -------------------------------------------------------------------------------
 

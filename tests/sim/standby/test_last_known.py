@@ -82,6 +82,7 @@ def test_every_view_is_marked_until_the_first_server_returns(stage: Stage, shell
         rows = [row for row in json.loads(shell.ok(subject, "list", "--json")) if row.get("name") != "m2"]
         assert rows and all(row["state"] == "unknown" and row["last_seen_s"] > 6 for row in rows)
     assert json.loads(shell.ok("cluster", "status", "--json"))["last_seen_s"] > 6
+    assert [(row["active"], row["since_s"]) for row in json.loads(result.stdout)["instances"]] == [("unknown", None)]
     check_doctor(shell)
 
     stage.machine("m1").start()

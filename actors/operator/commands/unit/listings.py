@@ -98,6 +98,7 @@ def as_seen(fleet: FleetMirror, found: list[UnitRow]) -> list[UnitRow]:
         row.last_seen_s = fleet.last_seen_s
         if (fleet.is_outdated and row.machine) or (row.stalled and not row.completed):
             row.active = row.sub = row.health = "unknown"
+            row.since_s = None  # It is the age of the last known state.
     return found
 
 
