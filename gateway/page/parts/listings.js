@@ -5,6 +5,7 @@ import { h } from "../core/dom.js";
 import { bytes, count, decimal, duration, percent } from "../core/format.js";
 import { watch } from "../core/queries.js";
 import { route } from "../core/route.js";
+import { askCluster } from "./connection.js";
 import { searchField, stateChoices } from "./filters.js";
 import { appLink, faint, loaded, machineLink, meter, NOTHING, panel, toolbar, unitLink } from "./layout.js";
 import { badge } from "./states.js";
@@ -31,10 +32,14 @@ export function memory(used, limit) {
   return limit ? meter([bytes(used), faint(` / ${bytes(limit)}`)], used / limit) : meter(bytes(used));
 }
 
+/** The cluster counts a unit that it cannot see as not healthy, which does not mean that it is down. */
+export const healthyCount = (row) => (row.state === "unknown" ? "?" : count(row.healthy));
+export const HEALTHY_COLUMN = ["Healthy", (row) => `${healthyCount(row)} / ${count(row.units)}`, "number"];
+
 export const APP_COLUMNS = [
   ["Application", (row) => appName(row), "name"],
   ["State", (row) => badge(row.state), "tight"],
-  ["Healthy", (row) => `${count(row.healthy)} / ${count(row.units)}`, "number"],
+  HEALTHY_COLUMN,
   ["Release", (row) => row.release || NOTHING, "number wide"],
   isConsole && ["Detail", (row) => faint(row.detail), "text wide"],
 ];
@@ -58,13 +63,18 @@ export function machineBadge(row) {
   return row.state === "ready" && row.problems.length ? badge(row.problems[0].split(":")[0], "bad") : badge(row.state);
 }
 
-export function machineTable(rows, leader) {
-  const role = (row) => (row.name === leader ? "leader" : row.voter ? "voter" : row.role);
+/** What a machine does now. Its own record only says whether it may get a vote. */
+export function machineRole(row) {
+  const role = askCluster().value?.members.find(({ id }) => id === row.id)?.role ?? row.role;
+  return role === "learner" ? "standby" : role;
+}
+
+export function machineTable(rows) {
   const disk = (row) => (isSeen(row.disk_used) ? meter(percent(row.disk_used), row.disk_used) : NOTHING);
   return table(rows, (row) => row.id, [
     ["Machine", (row) => machineLink(row.name), "name"],
     ["State", (row) => h("span", { title: row.problems.join("\n") || null }, machineBadge(row))],
-    ["Role", role, "wide"],
+    ["Role", machineRole, "wide"],
     ["Address", (row) => faint(row.address), "wide"],
     ["Units", (row) => count(row.units), "number"],
     ["CPU", (row) => (isSeen(row.cpu) && row.cpus ? meter(percent(row.cpu / row.cpus), row.cpu / row.cpus) : NOTHING), "number wide"],

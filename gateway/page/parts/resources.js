@@ -1,10 +1,10 @@
 // The tables of routes, certificates and volumes, for the cluster and for one application.
 
 import { h } from "../core/dom.js";
-import { bytes, sentence } from "../core/format.js";
+import { bytes, duration, plural, sentence } from "../core/format.js";
 import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
-import { ago, faint, joined, link, machineLink, NOTHING, unitLink } from "./layout.js";
+import { ago, facts, faint, joined, link, machineLink, NOTHING, panel, unitLink } from "./layout.js";
 import { badge, toneOf } from "./states.js";
 
 const INSTANCES_SHOWN = 4;
@@ -50,6 +50,24 @@ export function lastBackup({ volume }) {
   const last = value.at(-1);
   if (!last) return faint("none yet");
   return [link(address("volumes", volume), ago(last.time)), whyUnsafe(last) && h("p", { class: "problem" }, "Unsafe")];
+}
+
+const old = (age) => (age === null ? "none" : `${duration(age)} old`);
+
+function reach({ count, newest_safe_age, oldest_age }) {
+  if (!count) return { Backups: count === null ? "none is recorded yet" : "none is usable" };
+  return { "Newest safe backup": old(newest_safe_age), "Oldest backup": old(oldest_age), Kept: plural(count, "backup") };
+}
+
+function standbyCopy({ machine, age, is_up_to_date, reason }) {
+  const isFetching = !is_up_to_date && !reason;
+  return [`Copy on the standby ${machine}`, [old(age), isFetching && faint(" · fetching the newest backup"), problems([reason])]];
+}
+
+/** How old an application's data would be after a restore, and after a takeover. */
+export function backupPanel({ backups, standby_copies: copies = [] }) {
+  if (!backups && !copies.length) return null;
+  return panel("Backups", facts({ ...(backups && reach(backups)), ...Object.fromEntries(copies.map(standbyCopy)) }));
 }
 
 export const volumeKey = (row) => `${row.volume} ${row.machine}`;

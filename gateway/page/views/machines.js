@@ -10,7 +10,7 @@ import { actionButton } from "../parts/dialog.js";
 import { eventBrowser } from "../parts/events.js";
 import { graphs } from "../parts/graphs.js";
 import { ago, facts, faint, heading, link, loaded, meter, mono, notice, panel, tabs, tags } from "../parts/layout.js";
-import { machineBadge, machineTable, serverListing, unitTable } from "../parts/listings.js";
+import { machineBadge, machineRole, machineTable, serverListing, unitTable } from "../parts/listings.js";
 import { badge } from "../parts/states.js";
 import { table } from "../parts/table.js";
 import { askTroubles, pastTrouble, troublesOf } from "../parts/troubles.js";
@@ -19,7 +19,7 @@ export function machines() {
   const cluster = askCluster().value;
   return [
     heading("Machines", { about: cluster?.leader && `${cluster.leader} is the leader in term ${cluster.term}` }),
-    serverListing("machine.page", {}, "Find a machine", (rows) => machineTable(rows, cluster?.leader)),
+    serverListing("machine.page", {}, "Find a machine", machineTable),
   ];
 }
 
@@ -27,7 +27,7 @@ function details(row) {
   const metadata = Object.entries(row.metadata).map((pair) => pair.join("="));
   return facts({
     Address: row.address,
-    Role: row.role,
+    Role: machineRole(row),
     Version: [row.version, row.slot && `, slot ${row.slot}`],
     System: [row.system, row.architecture].filter(Boolean).join(", "),
     Supervisor: row.supervisor,

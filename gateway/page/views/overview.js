@@ -131,7 +131,7 @@ export function overview() {
       tile("units", "Units", units, ({ counts, pending }) => (pending ? { figure: "…", of: "counting", counts: {} } : share(counts, "active"))),
       tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
-    panel("Machines", loaded(machines, ({ rows }) => machineTable(rows, cluster.value?.leader)), link(address("machines"), "All machines")),
+    panel("Machines", loaded(machines, ({ rows }) => machineTable(rows)), link(address("machines"), "All machines")),
     pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),
     advicePanel(findings.advice),
   ];

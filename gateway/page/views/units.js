@@ -24,7 +24,7 @@ function instance(row) {
   const addresses = Object.entries(row.endpoints ?? {}), ports = addresses.length ? addresses : Object.entries(row.ports);
   const process = row.pid_or_container;
   return facts({
-    State: [`${row.active} (${row.sub})`, row.since_s !== null && ` for ${duration(row.since_s)}`],
+    State: [row.active, row.sub !== row.active && ` (${row.sub})`, row.since_s !== null && ` for ${duration(row.since_s)}`],
     Machine: machineLink(row.machine),
     Health: row.health === "none" ? "no check" : row.health,
     Restarts: row.restarts,

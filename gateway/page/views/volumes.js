@@ -12,6 +12,13 @@ import { askBackups, VOLUME_COLUMNS, volumeKey, whyUnsafe } from "../parts/resou
 import { pagedTable, table } from "../parts/table.js";
 import { troublesOf } from "../parts/troubles.js";
 
+const BACKUP_COLUMNS = [
+  ["Backup", (row) => mono(row.id.slice(0, 8)), "tight"],
+  ["Made", (row) => at(row.time), "tight"],
+  ["Content", (row) => [row.dump ? `dump of ${row.dump}` : "files", whyUnsafe(row) && h("p", { class: "problem" }, `Unsafe: ${whyUnsafe(row)}`)], "text"],
+  ["Age", (row) => ago(row.time), "number"],
+];
+
 export function volumes() {
   return [
     heading("Volumes"),
@@ -27,12 +34,10 @@ function backups(name) {
   if (query.error?.code === "missing") {
     return h("div", { class: "empty" }, h("p", null, "No backups of this volume are set up."), command(`argosy volume backup ${quoted(name)} REPOSITORY`));
   }
-  return loaded(query, (rows) => pagedTable([...rows].reverse(), (row) => row.id, [
-    ["Backup", (row) => mono(row.id.slice(0, 8)), "tight"],
-    ["Made", (row) => [at(row.time), whyUnsafe(row) && h("p", { class: "problem" }, `Unsafe: ${whyUnsafe(row)}`)], "text"],
-    ["Content", (row) => (row.dump ? `dump of ${row.dump}` : "files"), "text"],
-    ["Age", (row) => ago(row.time), "number"],
-  ], "The repository has no backup of this volume yet."));
+  return loaded(query, (rows) => [
+    pagedTable([...rows].reverse(), (row) => row.id, BACKUP_COLUMNS, "The repository has no backup of this volume yet."),
+    h("p", { class: "footnote" }, "The repository was read ", ago(query.answeredAt / 1000), "."),
+  ]);
 }
 
 export function volume({ name }) {

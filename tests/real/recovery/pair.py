@@ -61,6 +61,7 @@ class Pair(Guestbook):
         super().__init__(site, safe)
         self.repository = f"s3:http://{site.client.address}:{S3_PORT}/backups"
         self.context = site.folder / "workstation.toml"
+        self.project = Project(site, "guestbook")
         self._uploads = 0
 
     @property
@@ -96,9 +97,8 @@ class Pair(Guestbook):
         for name, value in secrets.items():
             (self.safe / name).write_text(value)
             self.argosy("secret", "set", name, "--file", str(self.safe / name))
-        project = Project(site, "guestbook")
-        (project.folder / "compose.override.yaml").write_text(_WITH_UPLOADS)
-        project.deploy("--route=web=book.test,port=8000,tls=none", PASSWORD="made-up-too")
+        (self.project.folder / "compose.override.yaml").write_text(_WITH_UPLOADS)
+        self.project.deploy("--route=web=book.test,port=8000,tls=none", PASSWORD="made-up-too")
         self.write()
 
     def add_standby(self) -> None:
