@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from actors.operator.command import Command
 from fleet.storage.daemons import Daemon
 from kernel.boot_record import BootRecord
-from kernel.errors import BadRequest
+from kernel.errors import BadRequest, Failed
 from kernel.sim import Faults, World
 
 from ..shell import in_front_of
@@ -117,6 +118,16 @@ def test_another_major_version_needs_the_flag(world: World, monkeypatch: pytest.
         shell.ok("release", "rollout", "beta", "--channel", "beta")
         shell.ok("release", "rollout", "ceph16")
         shell.ok("release", "rollout", "ceph18", "--upgrade-ceph")
+
+
+def test_every_host_finds_the_manifest(world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """Only the host through which the release was published has it."""
+    shop = Shop(world, monkeypatch, "", tmp_path)
+    shop.publisher.publish("ceph18", 1, ceph=18)
+    for machine in shop.fleet.machines:
+        answer = machine.host.control.ask(Command("release.rollout", {"version": "ceph18"}), block=False)
+        with pytest.raises(Failed, match="upgrades the storage to Ceph 18"):
+            answer.get(timeout=60)
 
 
 def test_a_corrected_release_repairs_the_member(world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -52,8 +52,8 @@ async def find_manifest(call: Call, name: str) -> bytes | None:
     """Until the rollout, only the host through which a release was published has its manifest."""
     hosts = [machine for machine, record in call.fleet.machines().items() if record.role != "agent"]
     for machine in dict.fromkeys([call.host.machine, *filter(call.fleet.is_alive, hosts)]):
-        with suppress_and_report():  # It has no slots, lacks the manifest, or does not answer.
-            data: bytes = (await call.on(machine, CHUNKS_HERE(names=[name]), _ANSWER_S))["chunks"][name]
-            if release.digest(data) == name:
-                return data
+        with suppress_and_report():  # It has no slots, or does not answer.
+            chunks: dict[str, bytes] = (await call.on(machine, CHUNKS_HERE(names=[name]), _ANSWER_S))["chunks"]
+            if name in chunks and release.digest(chunks[name]) == name:
+                return chunks[name]
     return None
