@@ -27,7 +27,7 @@ from fleet.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
 from fleet.unitfile import syntax
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
-from transport.client import ClientTimeout, UnreachableError
+from transport.client import SILENT_S, ClientTimeout, UnansweredError, UnreachableError
 from transport.errors import RemoteError
 
 from .. import fleet as simulated
@@ -52,6 +52,11 @@ _split_lines = syntax._lines
 def _cached_lines(text: str) -> tuple[tuple[int, int, str], ...]:
     """Split a unit file once. Commands, actors and the doctor each read the same few files again and again."""
     return tuple(_split_lines(text))
+
+
+def has_ended(machine: simulated.FleetMachine, host: object) -> bool:
+    """Return whether a host process of a machine is gone, and with it the links of its clients."""
+    return not machine.alive or machine.host is not host
 
 
 @dataclass(frozen=True)
@@ -135,13 +140,24 @@ class Site(Yard):
             FromToken(self._token, "here", command) if self._token and not is_service else FromUser("root", command)
         )
         answers = []
+        host = machine.host
+        is_probed = "within" in args and not is_service  # Other requests end soon in any case.
 
         def send(wake: Callable[[], None]) -> None:
-            answer = machine.host.control.ask(message, block=False)
+            answer = host.control.ask(message, block=False)
             answer.on_done(lambda _: (answers.append(answer), self.world.call_later(0.01, wake)))
+            if is_probed:
+                probe(wake)
+
+        def probe(wake: Callable[[], None]) -> None:
+            if answers:
+                return
+            self.world.call_later(SILENT_S, wake if has_ended(machine, host) else lambda: probe(wake))
 
         # A real client keeps waiting for starts while the host answers its inquiries.
         self.clock.wait(send, DAY_S if args.get("awaits_starts") else timeout or session.timeout)
+        if not answers and is_probed and has_ended(machine, host):
+            raise UnansweredError("the link was lost")
         if not answers:
             raise ClientTimeout(f"{verb} got no answer")
         if isinstance(error := answers[0].error, ArgosyError):

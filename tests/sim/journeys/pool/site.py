@@ -12,16 +12,18 @@ import pytest
 
 from actors.replica.messages import ReplicaError
 from brain.raft import Settings
+from cli.failover import only_reads
 from fleet.images.port import LocalImage
 from fleet.notify.port import Outcome
 from kernel.sim import World
 from runners.sim.images import RATE_LIMITED, SimRegistry
+from transport.client import UnansweredError
 
 from ...fleet import Fleet, FleetMachine
 from ...notify import senders
 from ...updates.test_reboots import SimDistribution
 from ..project import ROWS
-from ..site import Setting, Site
+from ..site import Setting, Site, has_ended
 from .containers import PoolContainers
 from .memory import Memory, SimMeter
 from .model import GIB, OFFICE, Fault, Pool, Server
@@ -125,15 +127,29 @@ class PoolSite(Site):
                 engine.images[name] = LocalImage(digest, volumes=(ROWS,))
 
     def send(self, message: Any) -> Any:
-        """Repeat a request during an election, as the real client does."""
+        """Repeat a request during an election, and a read whose host is lost, as the real client does."""
         deadline = self.world.now + _ELECTION_S
         while True:
             try:
-                return self.reachable()[0].host.control.ask(message, block=False).get(timeout=60)
+                return self._send_once(message)
+            except UnansweredError:
+                if not only_reads(message.command):
+                    raise
             except ReplicaError:
                 if self.world.now > deadline:
                     raise
                 self.world.run(1)
+
+    def _send_once(self, message: Any) -> Any:
+        machine = self.reachable()[0]
+        host = machine.host
+        answer = host.control.ask(message, block=False)
+        answers: list[object] = []
+        answer.on_done(answers.append)
+        assert self.world.run_until(lambda: answers or has_ended(machine, host), 60), f"no answer to {message}"
+        if not answers:
+            raise UnansweredError("the link was lost")
+        return answer.get()
 
     def add(self, is_agent: bool, gib: int, has_docker: bool) -> Server:
         """Let a new machine join the first one's site, as ``machine add`` does once it has installed Argosy."""
