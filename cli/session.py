@@ -344,6 +344,10 @@ class ClientSession:
         while True:
             try:
                 return self.try_ask(command.verb, left, **command.args)
+            except UnansweredError as loss:
+                from .resuming import resume  # slow to import
+
+                return resume(self, command, started + seconds - left, left, loss)
             except RemoteError as error:
                 spent = time.monotonic() - started + _REPEAT_S
                 if not self.waits_for_quorum or error.code != "no_leader" or spent >= min(seconds, self.timeout):

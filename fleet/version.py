@@ -63,6 +63,7 @@ HOLDS_BACKUPS = Feature("0.12.0", Scope.ALL, "a restore with --in-place")
 KEEPS_SERVICES = Feature("0.12.0", Scope.VOTERS, "keeping a service whose --profile is not named")
 KEEPS_RELEASE = Feature("0.12.0", Scope.VOTERS, "'app restore --keep-release'")
 BACKS_UP_RELEASES = Feature("0.12.0", Scope.VOTERS, "a backup that the cluster makes before a release")
+RESUMES_WAITS = Feature("0.12.0", Scope.VOTERS, "waiting on another host for a start, a restart or a drain")
 ESCAPES_KEYS = Feature("0.12.0", Scope.VOTERS, "'kv del --escaped'")
 
 #: The table above; ``docs/reference/features.md`` is generated from it.

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, Annotated, ClassVar
 
 from msgspec import Struct
 
+from fleet.version import RESUMES_WAITS, Since
 from kernel.errors import BadRequest
 
 if TYPE_CHECKING:
@@ -14,6 +15,10 @@ if TYPE_CHECKING:
 #: The most entries on a page of a listing, and the longest text to search for.
 PAGE_MAX = 500
 SEARCH_CHARS_MAX = 256
+
+#: The seconds since a command was sent to a host that was then lost. If this is given, the command changes nothing,
+#: and only waits for what that host has begun.
+SentAgo = Annotated[float, Since(RESUMES_WAITS)]
 
 
 class Arguments(Struct, frozen=True, omit_defaults=True):

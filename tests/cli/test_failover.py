@@ -123,9 +123,9 @@ def test_a_read_is_repeated_elsewhere(session: ClientSession, hosts: list[Host],
 def test_a_change_is_never_sent_twice(
     session: ClientSession, hosts: list[Host], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    hosts[0].dies_at = "unit.restart"
+    hosts[0].dies_at = "unit.destroy"
     with pytest.raises(SystemExit) as ended:
-        session.ask("unit.restart", units=["web"])
+        session.ask("unit.destroy", units=["web"])
     assert (ended.value.code, hosts[1].commands) == (UNREACHABLE, [])
     assert "check its effect before you repeat it" in capsys.readouterr().err
 

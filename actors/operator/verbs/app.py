@@ -16,7 +16,7 @@ from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
 from fleet.version import BACKS_UP_RELEASES, KEEPS_SERVICES, Since
 
-from ..arguments import Arguments, FilesArguments
+from ..arguments import Arguments, FilesArguments, SentAgo
 from ..verb import Deferred, Verb, optional
 from .logs import LogStream
 from .rows import PlanRow, ScheduleRow, UnitRow
@@ -190,6 +190,7 @@ class RestartAllArguments(WaitArguments, frozen=True):
     """``awaits_starts``: wait for longer than ``within``, for as long as the restart makes progress."""
 
     awaits_starts: bool = False
+    sent_s_ago: SentAgo = 0.0
 
 
 class RemoveArguments(WaitArguments, frozen=True):

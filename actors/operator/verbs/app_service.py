@@ -8,7 +8,7 @@ from msgspec import Meta, Struct
 
 from fleet.sessions import Channel, CopyAction, Execute, Port, RunOptions, Text, Texts
 
-from ..arguments import UnitArguments
+from ..arguments import SentAgo, UnitArguments
 from ..verb import Verb
 from .app import AppArguments, WaitArguments
 from .rows import UnitRow
@@ -32,6 +32,7 @@ class StartArguments(ServicesArguments, frozen=True):
     """``awaits_starts``: wait for longer than ``within``, for as long as the services make progress."""
 
     awaits_starts: bool = False
+    sent_s_ago: SentAgo = 0.0
 
 
 class RestartArguments(ServicesArguments, frozen=True):
@@ -42,6 +43,7 @@ class RestartArguments(ServicesArguments, frozen=True):
 
     stop_first: bool = False
     awaits_starts: bool = False
+    sent_s_ago: SentAgo = 0.0
 
 
 class StopArguments(ServicesArguments, frozen=True):

@@ -8,7 +8,7 @@ from fleet.figures.values import Disk
 from fleet.records import DistributionState
 from fleet.updates.probes import MachineProbe
 
-from ..arguments import Arguments, MachineArguments, PageArguments
+from ..arguments import Arguments, MachineArguments, PageArguments, SentAgo
 from ..verb import Verb
 
 #: Seconds after which a drain stops the remaining units, by default.
@@ -33,6 +33,7 @@ class DrainArguments(MachineArguments, frozen=True):
     within: float = 60.0
     no_block: bool = False
     starts_within: float = 0.0
+    sent_s_ago: SentAgo = 0.0
 
 
 class EndGraceArguments(MachineArguments, frozen=True):

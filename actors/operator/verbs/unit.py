@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta, Struct
 
-from ..arguments import Arguments, FilesArguments, PageArguments, UnitArguments, UnitsArguments
+from ..arguments import Arguments, FilesArguments, PageArguments, SentAgo, UnitArguments, UnitsArguments
 from ..verb import Deferred, Verb, either
 from .logs import Logs
 
@@ -33,6 +33,7 @@ class ChangeArguments(UnitsArguments, frozen=True):
     no_block: bool = False
     report: bool = False
     awaits_starts: bool = False
+    sent_s_ago: SentAgo = 0.0
 
 
 class UnitPageArguments(PageArguments, frozen=True):

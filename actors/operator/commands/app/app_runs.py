@@ -27,7 +27,7 @@ from ...app_rights import check_one_off
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...rights import root_problem
-from ...verbs.app_service import OneOff, OneOffArguments, RunArguments, Whereabouts
+from ...verbs.app_service import OneOff, OneOffArguments, RunArguments, StartArguments, Whereabouts
 from ..unit.explanations import in_short
 from ..unit.sessions import renew_lease
 from .app_services import may_run, needed_by, settled_parts, start_parts, stored_units
@@ -43,7 +43,7 @@ async def run(call: Call, args: RunArguments) -> OneOff:
     parts = await settled_parts(call, name)
     if not args.no_deps and (needed := needed_by(parts, parts_of(name, parts, args.service)[:1])):
         await _checked(call, args, parts)
-        await start_parts(call, name, {part: parts[part] for part in sorted(needed)}, args.within)
+        await start_parts(call, {part: parts[part] for part in sorted(needed)}, StartArguments(name, args.within))
         parts = await settled_parts(call, name)
     lease = 0
     for _ in range(one_off.RUNS_MAX):

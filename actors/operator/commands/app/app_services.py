@@ -108,7 +108,7 @@ async def start(call: Call, args: StartArguments) -> list[UnitRow]:
     chosen = _chosen(parts, args)
     chosen |= needed_by(parts, chosen)
     wanted = {part: parts[part] for part in sorted(chosen)}
-    await start_parts(call, args.name, wanted, args.within, args.no_block, args.awaits_starts)
+    await start_parts(call, wanted, args)
     return await rows_in_turns(call, stored_units(call.fleet, args.name, sorted(chosen)))
 
 
@@ -124,11 +124,11 @@ def needed_by(parts: Mapping[str, Part], chosen: Collection[str]) -> set[str]:
     return found.difference(chosen)
 
 
-async def start_parts(
-    call: Call, name: str, parts: Mapping[str, Part], within: float, no_block: bool = False, awaits_starts: bool = False
-) -> None:
+async def start_parts(call: Call, parts: Mapping[str, Part], args: StartArguments) -> None:
     """Start the units that are down, except for those that only a timer or another unit's end starts."""
-    seen = unit_states(call.fleet).seen(name, (key for key, part in parts.items() if part.units or part.replicas == 0))
+    seen = unit_states(call.fleet).seen(
+        args.name, (key for key, part in parts.items() if part.units or part.replicas == 0)
+    )
     down = [
         unit
         for part, one in seen.items()
@@ -136,7 +136,10 @@ async def start_parts(
         if not one.is_foreign and (not one.is_up(unit) or (run.has_ended and not parts[part].is_job))
     ]
     if down:
-        await unit_commands.start(call, ChangeArguments(down, within, no_block, awaits_starts=awaits_starts))
+        change = ChangeArguments(
+            down, args.within, args.no_block, awaits_starts=args.awaits_starts, sent_s_ago=args.sent_s_ago
+        )
+        await unit_commands.start(call, change)
 
 
 def may_run(fleet: FleetMirror, unit: str) -> bool:

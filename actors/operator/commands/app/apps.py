@@ -71,6 +71,7 @@ from ...verbs.rows import UnitRow
 from ...verbs.secret import SecretArguments
 from ...verbs.unit import ChangeArguments
 from ..security import secrets
+from ..unit._resuming import catch_up_since, require_effect
 from ..unit.listings import rows, rows_in_turns
 from ..unit.restarts import restart_rolling
 from ..unit.units import destroy
@@ -351,7 +352,9 @@ def _of_clone[Row: AppRow](fleet: FleetMirror, row: Row) -> Row:
 
 async def restart(call: Call, args: RestartAllArguments) -> list[UnitRow]:
     """Restart the services that are started, instance by instance; jobs are not run again."""
-    everything = RestartArguments(args.name, args.within, args.no_block, awaits_starts=args.awaits_starts)
+    everything = RestartArguments(
+        args.name, args.within, args.no_block, awaits_starts=args.awaits_starts, sent_s_ago=args.sent_s_ago
+    )
     return await restart_services(call, everything)
 
 
@@ -361,7 +364,8 @@ async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
     name = args.name
     await catch_up(call, name)
     record = find_app(fleet, name)
-    admit(call, Request(Kind.RESTART, (name,)))
+    if not args.sent_s_ago:
+        admit(call, Request(Kind.RESTART, (name,)))
     parts = with_extras(fleet, name, contents(fleet, name, record.current).parts)
     stored = fleet.stored_units()
 
@@ -376,7 +380,9 @@ async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
     if not units:
         raise Failed(f"no service of {name} is started; 'argosy app start {name}' starts them")
     everywhere = [unit for unit in units if (spec := stored.spec(unit)) is not None and spec.is_global]
-    if everywhere:
+    if everywhere and args.sent_s_ago:
+        require_effect(fleet, everywhere, Desired.LAUNCHED, await catch_up_since(call, args.sent_s_ago))
+    elif everywhere:
         revision = await change_units(
             call, everywhere, lambda known, left: want(fleet, known, left, Desired.LAUNCHED, True)
         )
@@ -384,7 +390,9 @@ async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
     if others := [unit for unit in units if unit not in everywhere]:
         await restart_rolling(
             call,
-            ChangeArguments(others, args.within, args.no_block, awaits_starts=args.awaits_starts),
+            ChangeArguments(
+                others, args.within, args.no_block, awaits_starts=args.awaits_starts, sent_s_ago=args.sent_s_ago
+            ),
             is_alone=True,
             application=name,
             stops_first=args.stop_first,

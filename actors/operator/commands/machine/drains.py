@@ -63,7 +63,11 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
             raise Failed(f"{name} is retiring, which drains it; 'argosy machine undrain {name}' cancels that")
         return replace(orders, drain=order)
 
-    revision = await change_orders(call, machine, with_drain, Request(Kind.DRAIN))
+    if args.sent_s_ago:
+        order = await _find_begun(call, machine, order)
+        revision = fleet.revision(ORDERS)
+    else:
+        revision = await change_orders(call, machine, with_drain, Request(Kind.DRAIN))
     warnings = []
     if not args.no_block:
         watch = DrainWatch(call, machine, order.since, args)
@@ -85,6 +89,21 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
     if staying:
         warnings.append(f"{some(staying)} cannot leave, and will be stopped at the deadline")
     return Drained(fleet.machine_name(machine), sorted(units_left(fleet, machine)), warnings)
+
+
+async def _find_begun(call: Call, machine: str, wanted: Drain) -> Drain:
+    """Return the drain that a lost host has ordered. A new order would postpone the deadline."""
+    await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
+    await call.actor.events_taken()
+    order = call.fleet.orders(machine).drain
+    if order is None or _terms(order) != _terms(wanted):
+        name = call.fleet.machine_name(machine)
+        raise Failed(f"the host that got the command was lost, and {name} has no such drain; repeat the command")
+    return order
+
+
+def _terms(order: Drain) -> tuple[float, str, str | None]:
+    return round(order.deadline - order.since, 1), order.reason, order.by
 
 
 async def _wait_until_empty(call: Call, machine: str, revision: int, watch: DrainWatch) -> None:

@@ -8,7 +8,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from fleet.conflicts import Kind, Request
 from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.records import key_of
+from fleet.records import Desired, key_of
 from fleet.unitfile import names
 from fleet.wording import first_of
 from kernel.errors import BadRequest, Failed, Missing
@@ -26,6 +26,7 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, VersionArguments
+from ._resuming import catch_up_since, require_effect
 from ._starting import is_any_under_way
 from .explanations import in_short
 from .listings import rows_in_turns
@@ -38,6 +39,30 @@ async def restart_rolling(
     call: Call, args: ChangeArguments, is_alone: bool = False, application: str = "", stops_first: bool = False
 ) -> list[UnitRow]:
     """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
+    if args.sent_s_ago:
+        groups = await _find_begun(call, args)
+    else:
+        groups = await _order(call, args, is_alone, application, stops_first)
+    if not args.no_block:
+        await _await_end(call, groups, args)
+    return await rows_in_turns(call, (unit for units in groups.values() for unit in units if call.fleet.unit(unit)))
+
+
+async def _find_begun(call: Call, args: ChangeArguments) -> dict[str, list[str]]:
+    """Return the groups of a restart that a lost host has begun. Those that have succeeded have no record."""
+    fleet = call.fleet
+    sent_at = await catch_up_since(call, args.sent_s_ago)
+    groups = _groups(fleet, await unit_names(call, args.units, paths=True))
+    pending = {unit for record in _records(fleet, groups) if record.since >= sent_at for unit in record.units}
+    others = (unit for units in groups.values() for unit in units if unit not in pending)
+    require_effect(fleet, others, Desired.LAUNCHED, sent_at)
+    return groups
+
+
+async def _order(
+    call: Call, args: ChangeArguments, is_alone: bool, application: str, stops_first: bool
+) -> dict[str, list[str]]:
+    """Begin the restarts, and return their groups."""
     fleet = call.fleet
     for _ in range(EDIT_TRIES):
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
@@ -57,9 +82,7 @@ async def restart_rolling(
     else:
         raise Failed("too many concurrent changes to the same units; nothing was changed")
     await fleet.catch_up(RESTARTS, revision)
-    if not args.no_block:
-        await _await_end(call, groups, args)
-    return await rows_in_turns(call, (unit for units in groups.values() for unit in units if fleet.unit(unit)))
+    return groups
 
 
 async def list_newer_settings(call: Call, args: VersionArguments) -> list[str]:

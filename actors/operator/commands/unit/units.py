@@ -40,6 +40,7 @@ from ...troubles import volatile_paths
 from ...verbs import unit as unit_verbs
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, Destroyed, SubmitArguments, Submitted
+from ._resuming import catch_up_since, require_effect
 from ._starting import is_any_in_time
 from .explanations import in_short, start_hold
 from .listings import rows_in_turns
@@ -162,9 +163,15 @@ async def _set_desired(
     fleet = call.fleet
     is_start = desired is Desired.LAUNCHED
     units = await unit_names(call, args.units, verb, paths=True)
-    revision = await change_units(
-        call, units, lambda known, left: want_with_others(fleet, known, left, verb, desired), in_parts=True
-    )
+    if args.sent_s_ago:
+        sent_at = await catch_up_since(call, args.sent_s_ago)
+        edits = want(fleet, fleet.stored_units(), units, desired, again=verb == "restart")
+        require_effect(fleet, edits, desired, sent_at)
+        revision = fleet.revision(UNITS)
+    else:
+        revision = await change_units(
+            call, units, lambda known, left: want_with_others(fleet, known, left, verb, desired), in_parts=True
+        )
 
     if args.no_block:
         left = await _wait_for(call, [], revision, is_done, args.within)
