@@ -30,3 +30,20 @@ def test_a_recheck_agrees_with_the_doctor_about_every_kind_of_failure() -> None:
 
         estate.ask("unit.start", units=["shop-web"])
         assert estate.ask("doctor.recheck", finding="stopped") == []
+
+
+def test_a_recheck_follows_a_voter_that_fails_and_returns() -> None:
+    with World(1, Faults()) as world:
+        estate = Estate(world)
+
+        def ids(kind: str) -> list[str]:
+            return [problem["id"].partition("/")[0] for problem in estate.ask("doctor.recheck", finding=kind)]
+
+        leader = estate.ask("cluster.status")["leader"]
+        voter = next(machine for machine in reversed(estate.fleet.machines) if machine.name != leader)
+        voter.crash()
+        assert ids("unreachable") == ["unreachable"]
+        estate.wait(lambda: ids("quorum-margin") == ["quorum-margin"])
+        voter.start()
+        estate.wait(lambda: not any(problem["is_failure"] for problem in estate.ask("doctor")["problems"]))
+        assert ids("unreachable") == ids("quorum-margin") == []
