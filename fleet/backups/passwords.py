@@ -36,10 +36,15 @@ def spellings(password: str) -> list[str]:
 def cleaned(secret: bytes) -> bytes:
     """Return the secret to store for a password file.
 
-    Raises ``ValueError`` if a repository that was made with that file would then no longer open.
+    Raises ``UnicodeError`` if it is not text, and another ``ValueError`` if a repository that was made with that file
+    would then no longer open.
     """
-    if secret.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return visible(secret.decode("utf-16")).encode()
+    is_wide = secret.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = secret.decode("utf-16" if is_wide else "utf-8")
+    if "\0" in text:
+        raise UnicodeError("it has a null character")
+    if is_wide:
+        return visible(text).encode()
     password = as_used(secret)
     seen = visible(password)
     if seen == password:

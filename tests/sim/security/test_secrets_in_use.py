@@ -207,3 +207,22 @@ def test_the_password_of_backups_is_stored_as_its_owner_sees_it(shell, monkeypat
     assert store(b"pass 7\t\n", "--force").exit_code == store(b"pass 7\t\n").exit_code == 0
     found = shell.run("doctor", "--json").stdout
     assert "invisible-password" in found and "key add" in found and "pass 7" not in found
+
+
+def test_the_password_of_backups_is_text_unless_an_earlier_version_has_made_them(shell, monkeypatch):
+    def open_repository(_, repository, create=False):
+        if repository.variables["RESTIC_PASSWORD"] != "caf\N{REPLACEMENT CHARACTER}":
+            raise VolumeError("restic: wrong password")
+        return []
+
+    def is_refused(value, *options):
+        done = shell.run("secret", "set", "restic-password", *options, stdin=value)
+        return done.exit_code == 1 and "not UTF-8 text" in done.output
+
+    monkeypatch.setattr(SimVolumes, "snapshots", open_repository)
+    assert is_refused(b"caf\xe9")
+    assert is_refused("pass".encode("utf-16-le"), "--force")
+    assert is_refused(b"\xff\xfe\x00", "--force")
+    assert not is_refused(b"caf\xe9", "--force")
+    shell.ask("cluster.backup", {"repository": "rest:https://backups.test/"})
+    assert is_refused(b"th\xe9", "--force")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from fleet._url_passwords import without_password
 from fleet.backups import passwords
 from fleet.backups import volume_backups as backups
@@ -38,6 +40,16 @@ async def accepted(call: Call, given: bytes, force: bool) -> bytes:
         return given
     try:
         password = passwords.cleaned(given)
+    except UnicodeError:
+        # Repositories of earlier versions may have such a password, with replacement characters.
+        if force and b"\0" not in given:
+            with suppress(Failed):
+                await _check_change(call, given)
+                return given
+        raise Failed(
+            f"{PASSWORD} was not stored: it is not UTF-8 text. Use a password that is; "
+            "--force is only for backups that Argosy has already made with this file"
+        ) from None
     except ValueError as error:
         if force:
             return given
