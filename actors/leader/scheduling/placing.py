@@ -10,7 +10,7 @@ from fleet.ingress.floating import INGRESS_UNITS
 from fleet.records import DONE, MOVES, PlaceRecord, key_of
 from fleet.scheduling import impairments, placement
 from fleet.scheduling.criteria import FAILOVER, FIRST_START, Occasion, Outage
-from fleet.scheduling.placement import Placements, matching
+from fleet.scheduling.placement import Candidate, Placements, matching
 from fleet.storage.daemons import STORAGE_UNITS
 from fleet.unitfile.spec import UnitSpec
 
@@ -166,11 +166,19 @@ def _serves_soon(view: View, unit: str) -> bool:
 
 
 def _why_refused(spec: UnitSpec, refusals: dict[str, str], state: Placements) -> str:
-    """The reason of the best machine; a drain is none if that machine would refuse the unit after it, too."""
+    """The reason of the best machine that could ever take the unit.
+
+    If there is none, it is that of the best machine, for which a drain is no reason.
+    """
     if not refusals:
         return "no machine is alive"
-    machine, why = next(iter(refusals.items()))
-    best = state.machines[machine]
+    examples: dict[str, Candidate] = {}  # One machine stands for all with the same reason, which may be thousands.
+    for machine, why in refusals.items():
+        examples.setdefault(why, state.machines[machine])
+    for why, example in examples.items():
+        if not placement.lasting_refusal(spec, example, state.volumes):
+            return why
+    why, best = next(iter(examples.items()))
     return (placement.lasting_refusal(spec, best, state.volumes) if best.draining else "") or why
 
 

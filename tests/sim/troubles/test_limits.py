@@ -64,16 +64,20 @@ def test_the_number_of_images_is_limited(yard):
     assert "images_max" in refused.output
 
 
-def deploy(yard: Yard, name: str, containers: int) -> None:
+def begin_release(yard: Yard, name: str, containers: int) -> None:
     arguments = deploy_arguments(name, Application(containers))
     for file in arguments["files"]:
         lines = file["content"].splitlines(keepends=True)
         file["content"] = "".join(line for line in lines if not line.startswith("Route"))
     yard.ask("app.deploy", arguments)
+
+
+def deploy(yard: Yard, name: str, containers: int) -> None:
+    begin_release(yard, name, containers)
     yard.wait(lambda: yard.ask("app.status", {"name": name})["state"] == "running")
 
 
-def test_an_application_does_not_survive_if_the_other_machines_lack_addresses(yard, monkeypatch):
+def leave_four_addresses_each(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(inventory, "ADDRESSES_MAX", 4)
     monkeypatch.setattr("fleet.network.subnets.MACHINE_SUBNETS_MAX", 1)
     monkeypatch.setattr(SimContainers, "open", ReportingRunner.open)
@@ -83,6 +87,24 @@ def test_an_application_does_not_survive_if_the_other_machines_lack_addresses(ya
         machine.start()
     yard.world.run(8)
     yard.ok("network", "enable")
+
+
+def test_a_release_names_the_limit_instead_of_a_machine_that_never_qualifies(yard, monkeypatch):
+    def engine(machine, place):
+        return None if machine is yard.fleet.machines[0] else SimContainers(machine, place)
+
+    def reason() -> str:
+        return yard.ask("app.status", {"name": "shop"})["releases"][0]["reason"]
+
+    monkeypatch.setattr("tests.sim.fleet.SimContainers", engine)
+    leave_four_addresses_each(yard, monkeypatch)
+    begin_release(yard, "shop", 9)
+    yard.wait(lambda: "no machine can take it" in reason())
+    assert "addresses_max" in reason()
+
+
+def test_an_application_does_not_survive_if_the_other_machines_lack_addresses(yard, monkeypatch):
+    leave_four_addresses_each(yard, monkeypatch)
     deploy(yard, "shop", 7)
     assert yard.ask("app.status", {"name": "shop"})["survival"]["answer"] == "yes"
     assert not warnings(yard)
