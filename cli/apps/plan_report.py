@@ -91,6 +91,11 @@ class PlanReport:
         unchanged = len(plan.rows) - plan.changes
         return f"release {plan.release} of {plan.app}: {plan.changes} to change, {unchanged} as they are"
 
+    def print_pull_hint(self) -> None:
+        """Tell a person who may have expected a newer image why the plan is empty."""
+        if not self.plan.changes and self.detail is not Detail.JSON and show.is_for_person():
+            click.echo("if a tag such as latest now points to another image, add --pull")
+
     def _summary(self) -> list[str]:
         """Return a line for each group of services that change in the same way."""
         changes = self.plan.summary

@@ -272,6 +272,8 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     else:
         report.print_precautions()
     follow_release(session, report, options.no_block)
+    if not options.pull:
+        report.print_pull_hint()
     if options.maintenance and plan.changes and not options.no_block:
         # This waits for the ingresses, so that a script's next request does not get the maintenance page.
         for warning in session.fetch(app_verbs.MAINTENANCE.query(plan.app)).warnings:
