@@ -34,6 +34,7 @@ class Fitness(Record, frozen=True):
     ceph: int = 0  # the major version of its servers; 0: not known
     has_aes256k: bool = False  # its programs and its kernel can use keys of that type
     has_clients: bool = False
+    cannot_mount: str = ""  # why; it can keep copies all the same
 
 
 class Disk(Record, frozen=True):

@@ -71,6 +71,7 @@ class Servers:
             ceph=releases.installed(),
             has_aes256k=requirements.has_aes256k(),
             has_clients=bool(find_program("ceph-authtool")),
+            cannot_mount=requirements.missing(),
         )
 
     def _fitness(self, device: str) -> Fitness:

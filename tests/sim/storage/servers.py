@@ -28,6 +28,7 @@ class SimCeph:
 
     def __init__(self, fleet: Fleet) -> None:
         self.fitness: dict[str, Fitness] = {}  # by machine, unless it is fit
+        self.lacking = fleet.storage.lacking
         self.broken: set[str] = set()  # machines whose disks cannot be formatted
         self.frozen: set[str] = set()  # machines whose disks complete no write
         self.cuts: set[frozenset[str]] = set()  # pairs of machines whose link is broken
@@ -129,7 +130,8 @@ class _Port(StorageServers):
         self._ceph, self._machine, self._name = ceph, machine, machine.name
 
     def examine(self, device: str, done: Done[Fitness]) -> None:
-        self._later(lambda: self._ceph.fitness.get(self._name, Fitness((), 200 * GIB, device)), done)
+        fit = Fitness((), 200 * GIB, device, cannot_mount=self._ceph.lacking.get(self._name, ""))
+        self._later(lambda: self._ceph.fitness.get(self._name, fit), done)
 
     def round_trips(self, addresses: Sequence[str], done: Done[dict[str, float]]) -> None:
         done(self._ceph.round_trips(self._name, addresses), None)

@@ -97,6 +97,16 @@ def test_the_loss_of_two_members_is_never_called_degraded(world: World) -> None:
     assert site.fleet.do("storage.status")["state"] == "blocked"
 
 
+def test_a_member_that_cannot_mount_volumes_is_named_at_once(world: World) -> None:
+    site = Site(world)
+    site.fleet.storage.lacking["m2"] = "no loop devices"
+    warnings = ["m2 cannot mount replicated volumes: no loop devices"]
+    assert site.ask("storage.enable")["warnings"] == warnings
+    site.wait(lambda: site.fleet.do("storage.status")["warnings"] == warnings)
+    site.fleet.storage.lacking.clear()
+    site.wait(lambda: not site.fleet.do("storage.status")["warnings"])
+
+
 def test_a_member_with_an_older_ceph_is_refused(world: World) -> None:
     site = Site(world, 4)
     site.ceph.fitness = {name: Fitness((), 200 * GIB, ceph=18) for name in THREE}

@@ -77,6 +77,11 @@ async def status(call: Call, args: Arguments) -> StorageReport:
         return StorageReport(failure=failure.value.decode() if failure is not None else "")
     known = status_of(seen)
     longest = distances.longest(cluster)
+    warnings = [f"{trouble.summary}: {trouble.reason}" for trouble in of_notices(known.notices)]
+    for member in cluster.members:
+        record = call.fleet.find(MachineRecord, MACHINES, member.machine)
+        if record is not None and record.cannot_mount:
+            warnings.append(_cannot_mount(member.name, record.cannot_mount))
     return StorageReport(
         state=(known.health if cluster.is_ready else cluster.phase).value,
         reason=known.reason,
@@ -89,10 +94,14 @@ async def status(call: Call, args: Arguments) -> StorageReport:
         machines=_rows(cluster, known),
         failure=cluster.failure,
         sync=cluster.default_sync is not False,
-        warnings=[f"{trouble.summary}: {trouble.reason}" for trouble in of_notices(known.notices)],
+        warnings=warnings,
         spread=(cluster.spread or Spread.MACHINES).value,
         round_trip_s=longest.round_trip_s if longest is not None else 0.0,
     )
+
+
+def _cannot_mount(machine: str, why: str) -> str:
+    return f"{machine} cannot mount replicated volumes: {why}"
 
 
 def _rows(cluster: StorageCluster, known: StorageStatus) -> list[MemberRow]:
@@ -133,6 +142,7 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     devices = new_members(call, cluster, args, replica.voters)
     if item is not None and membership.is_changing(cluster) and (devices or cluster.phase is Phase.REMOVING):
         raise Failed("the storage's machines are being changed; 'argosy storage status' shows the progress")
+    applicants: list[Applicant] = []
     if devices:
         changed, applicants = await _admit(call, cluster, devices, args)
         uses_aes256k = item is None and await _all_have_aes256k(call, applicants)
@@ -146,7 +156,9 @@ async def enable(call: Call, args: EnableArguments) -> StorageReport:
     while devices and report.state == Health.BLOCKED and call.actor.now() < deadline:
         await call.actor.sleep(POLL_S)
         report = await status(call, args)
-    return report
+    # A machine's own record says so only some time after the storage has become ready.
+    unable = [_cannot_mount(one.name, one.fitness.cannot_mount) for one in applicants if one.fitness.cannot_mount]
+    return replace(report, warnings=list(dict.fromkeys([*report.warnings, *unable])))
 
 
 def _default_members(call: Call, voters: Collection[str]) -> list[str]:
