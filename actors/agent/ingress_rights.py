@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brain.commands import PutView
 from brain.store import Store, prefix_end
-from fleet.ingress.certificates import ACCOUNT, BUNDLES, CERTIFICATES
+from fleet.ingress.certificates import ACCOUNT, BUNDLES, CERTIFICATES, ORDERS
 from fleet.ingress.floating import FLOATING
 from fleet.ingress.front import FRONT
 from fleet.ingress.pauses import PAUSES
@@ -15,7 +15,7 @@ from fleet.steering.records import STEERING
 from fleet.unitfile.ingress.passwords import secrets_in
 
 #: Ranges that every agent may read; none contains a private key.
-READABLE = (ROUTES, SERVING, CONFIRMATIONS, CERTIFICATES, ACCOUNT, CONFIG, FRONT, FLOATING, STEERING, PAUSES)
+READABLE = (ROUTES, SERVING, CONFIRMATIONS, CERTIFICATES, ACCOUNT, ORDERS, CONFIG, FRONT, FLOATING, STEERING, PAUSES)
 #: The largest value of a confirmation.
 _VALUE_BYTES_MAX = 64
 

@@ -31,7 +31,7 @@ from fleet.ingress.issuer import Account, AcmeError, Issued, Window
 from fleet.ingress.records import IngressConfig
 from fleet.records import key_of
 from fleet.steering.records import UNCONFIRMED
-from fleet.unitfile.ingress.routes import WILDCARD
+from fleet.unitfile.ingress.routes import CHALLENGES, WILDCARD
 from kernel.errors import Missing
 
 from .certificate_job import Job
@@ -140,6 +140,10 @@ class OrderStep:
         job = self._job
         host = self._host
         url = self._order.url
+        needs_token = host + CHALLENGES in self._inventory.routes and not self._order.token
+        if needs_token and (token := await job.run(lambda: job.issuer.token(account, url))):
+            await self._store(orders.announced(self._order, token, job.now()))
+            return orders.TOKEN_S
         try:
             key = await job.secret(self._key_name)
         except SecretError:

@@ -21,6 +21,7 @@ from kernel.actor import Timer
 from ..store_client import StoreClient
 from ..stored_geography import GeographyMirror
 from ._login_servers import LoginServers
+from ._order_tokens import OrderTokens
 from .certificate_mirror import CertificateMirror
 from .lost_instances import LostInstances
 from .password_mirror import PasswordMirror
@@ -67,6 +68,7 @@ class Sources:
         self._front = owner.mirror(FRONT, lambda _: self._outdate(), lambda *_: self._outdate(), is_single=True)
         self._certificates = CertificateMirror(owner, self._outdate)
         self._passwords = PasswordMirror(owner, self._outdate)
+        self._tokens = OrderTokens(owner, self._outdate)
         self._closed: dict[str, frozenset[Server]] = {}  # routes without their passwords, which have no servers
 
     def stop(self) -> None:
@@ -77,6 +79,7 @@ class Sources:
         self._owner.drop_mirror(self._front)
         self._certificates.stop()
         self._passwords.follow(set())
+        self._tokens.follow(())
         self._lost.stop()
         self._sites.stop()
         self._pauses.stop()
@@ -170,11 +173,13 @@ class Sources:
         routes = self.table.routes.items()
         secrets = self._settings.password_secrets
         self._passwords.follow(set(secrets.values()))
-        if not self._passwords.ready:
+        self._tokens.follow(self._settings.challenged_hosts())
+        if not (self._passwords.ready and self._tokens.ready):
             return
         bundles = self._certificates.by_host((host_of(certified(name, one.options)), one.tls) for name, one in routes)
         pems = {host: bundle.pem for host, bundle in bundles.items()}
-        layout = self._settings.layout(self._certificates.thumbprint, front, self._passwords.users)
+        tokens = self._tokens.by_host()
+        layout = self._settings.layout(self._certificates.thumbprint, front, self._passwords.users, tokens)
         self._logins.follow(layout, self._endpoints.items)
         self._closed = {name: frozenset() for name, secret in secrets.items() if secret not in layout.users}
         self._pems = self._pems if pems == self._pems else pems

@@ -21,6 +21,8 @@ from .written_routes import lacks_port
 
 _ORIGIN = "--route"
 _SSH = 22
+#: The ports on which servers for mail, MQTT, XMPP, LDAP, IRC, AMQP, FTP, DNS, SIP and TURN speak TLS themselves.
+_TLS_PORTS = {25, 110, 143, 465, 587, 993, 995, 8883, 5222, 5223, 5269, 636, 6697, 5671, 990, 853, 5061, 5349}
 #: The most ports that a message lists.
 _SHOWN_MAX = 5
 _INGRESS_ADDRESS = (
@@ -55,6 +57,7 @@ def translate(context: Context) -> None:
                 written.setdefault(unit.name, []).extend(router.written)
             except ValueError as error:
                 unit.text.refuse(_ORIGIN, f"{error}{_how_to_remove(context, choice)}")
+    _explain_certificates(context, written)
     closed = closing.choose(context)
     for unit in context.units.values():
         _warn_about_first_port(unit)
@@ -65,6 +68,26 @@ def translate(context: Context) -> None:
     safe_ports.translate(context)
     for unit in context.units.values():
         _offer(unit)
+
+
+def _explain_certificates(context: Context, chosen: dict[str, list[routes.Route]]) -> None:
+    """Say that a server with its own TLS cannot get a certificate for a host name that the ingress serves."""
+    units = context.units.values()
+    by_unit = {unit.name: [*chosen.get(unit.name, ()), *written_routes.parsed(unit)] for unit in units}
+    every = [route for own in by_unit.values() for route in own]
+    if any(routes.is_for_challenges(route.name) for route in every):
+        return
+    for unit in units:
+        own = by_unit[unit.name]
+        reached = {port.target for port in unit.service.ports if port.protocol == "tcp"}
+        reached.update(routes.tcp_port(route.name) for route in own)
+        hosts = (route.host for route in (*own, *every) if route.tls is not routes.Tls.NONE)
+        if (ports := sorted(reached & _TLS_PORTS)) and (host := next(hosts, "")):
+            remedy = f"give its ACME client the route {host}{routes.CHALLENGES},port=N"
+            if host.startswith(routes.WILDCARD):
+                remedy = "let its ACME client use DNS challenges"
+            text = f"the ingress keeps the certificate and the ACME challenges of {host} to itself"
+            unit.text.note("ports", f"{text}; for a certificate on port {_listed(ports)}, {remedy}", HAS_ROUTES)
 
 
 def _close(unit: Unit, closed: list[Port], chosen: list[routes.Route]) -> None:

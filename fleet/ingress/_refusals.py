@@ -30,6 +30,9 @@ REFUSALS = {
     "address": Refusal(
         403, "Forbidden: this route is not open to your address", "the route does not allow this address"
     ),
+    "challenge": Refusal(
+        404, "Not Found: not a challenge of ACME", "the route forwards only a GET for a token, without query or body"
+    ),
     "misdirected": Refusal(
         421,
         "Misdirected Request: this host name needs a connection of its own, which names it in the handshake",

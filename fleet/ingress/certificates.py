@@ -119,6 +119,7 @@ class OrderRecord(Record, frozen=True, omit_defaults=True):
     not_before: float = 0.0  # the server's Retry-After, which nothing overrides
     began_at: float = 0.0  # of the last attempt
     url: str = ""  # of the order that is under way; any leader can finish it
+    token: str = ""  # of its challenge, if a service gets the other challenges of the host name
     outages: int = 0  # attempts in a row that the server did not answer
     refusals: int = 0  # orders in a row that failed
     refused_at: tuple[float, ...] = ()  # the last of them

@@ -13,9 +13,10 @@ from msgspec.structs import replace
 
 from ..unitfile import instances, names, parser
 from ..unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
-from ..unitfile.ingress.routes import ROUTES_MAX, TLS, Tls, host_of, is_stream
+from ..unitfile.ingress.routes import CHALLENGES, ROUTES_MAX, TLS, Tls, host_of, is_stream
 from ..unitfile.routes import stored_options
 from ..unitfile.secrets import secret_of
+from . import challenges
 from ._holds import hold_of
 from .certificates import names_for
 from .records import RouteRecord
@@ -111,7 +112,8 @@ def conflict(held: Iterable[Claim], new: Iterable[Claim], updated: Collection[st
         others.setdefault((claim.service, ""), claim)
     if len(holders) > max(before, most):
         return f"routes_max: a cluster has at most {most} routes"
-    return _shadowed([claim for claim in held if claim.unit not in updated], new)
+    staying = [claim for claim in held if claim.unit not in updated]
+    return _shadowed(staying, new) or _shared(staying, new)
 
 
 def _taken(claim: Claim, holder: Claim) -> str:
@@ -146,6 +148,19 @@ def _shadowed(held: list[Claim], new: list[Claim]) -> str:
             return (
                 f"Route={other.route} of {other.unit} would get the HTTPS requests for Route={claim.route} of "
                 f"{claim.unit}; remove one of the routes, or choose another host name"
+            )
+    return ""
+
+
+def _shared(held: list[Claim], new: list[Claim]) -> str:
+    """Whoever answers the challenges of a host name gets a certificate for all its paths."""
+    owners = challenges.owners((claim.route, claim.service) for claim in (*held, *new))
+    for host in (host_of(claim.route.removeprefix(TLS)) for claim in new):
+        if len(owners.get(host, ())) > 1:
+            one, other, *_ = sorted(owners[host])
+            return (
+                f"{one} and {other} cannot share {host}, because the route {host}{CHALLENGES} gives one of them a "
+                "certificate for the whole host name; remove that route, or give them separate host names"
             )
     return ""
 

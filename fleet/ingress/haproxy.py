@@ -15,10 +15,11 @@ from functools import lru_cache
 from kernel.host_port import join_host_port
 
 from ..unitfile.ingress.route_options import H2C, NO_OPTIONS, PROXY, SECONDS_MAX
-from ..unitfile.ingress.routes import CHALLENGES, ROUTES_MAX, WILDCARD, host_of, is_stream, tcp_port
+from ..unitfile.ingress.routes import ROUTES_MAX, WILDCARD, host_of, is_stream, tcp_port
 from . import (
     _passes,
     _sign_on,
+    challenges,
     enforcement,
     listeners,
     passthrough,
@@ -199,15 +200,15 @@ def maps(layout: Layout) -> dict[str, str]:
     """The map files, which lead from the longest matching location to a backend."""
     routes = {route: has_tls for route, has_tls in layout.routes.items() if not is_stream(route)}
     named = set(map(host_of, routes))
+    routes = {route: has_tls for route, has_tls in routes.items() if challenges.is_served(layout, route)}
     kept = {f"{host}/": UNROUTED for host in named if names_for(host)[1] in named}  # from a wildcard
     secure = kept | {f"{route}/": backend_name(route) for route in routes}
     plain = kept | {f"{route}/": "redirect" if has_tls else backend_name(route) for route, has_tls in routes.items()}
     if layout.thumbprint:
-        hosts = {host_of(route) for route, has_tls in layout.routes.items() if has_tls}
-        challenges = {f"{host}{CHALLENGES}/": "challenges" for host in hosts}
-        plain |= challenges
+        answered = dict.fromkeys(challenges.own_locations(layout), "challenges")
+        plain |= answered
         if listeners.has_proxies(layout.front):  # which may redirect the ACME server to HTTPS
-            secure |= challenges
+            secure |= answered
     files = {HTTP_MAP: plain, HTTPS_MAP: secure, route_rules.PATHS_MAP: route_rules.paths(layout), _FLAGS: {}}
     files[passthrough.MAP] = passthrough.entries(layout, backend_name)
     files[waiting_room.PAUSES_MAP] = {}
@@ -232,7 +233,8 @@ def identity(machine: Machine, layout: Layout) -> str:
     fixed = (
         _fixed_part(machine, layout, "") + "".join(scripts(machine).values()) + _routes_part(machine, layout, {}, ())
     )
-    return short_digest(repr((fixed, listeners.files(layout.front, False), sorted(layout.routes.items()))).encode())
+    mapped = [*sorted(layout.routes.items()), *sorted(layout.tokens.items())]
+    return short_digest(repr((fixed, listeners.files(layout.front, False), mapped)).encode())
 
 
 def configuration(
@@ -469,7 +471,7 @@ backend redirect
   http-request redirect code 308 location https://%[req.hdr(host),field(1,:/)]{redirect_port}%[pathq]
 
 backend challenges
-  acl is_token path_reg ^{CHALLENGES}/[A-Za-z0-9_-]{{1,256}}$
+  acl is_token path_reg {challenges.TOKEN_PATH}
   http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{thumbprint}" if is_token
   http-request return status 404 content-type text/plain string "404 Not Found: not a token of ACME\\n"
 """

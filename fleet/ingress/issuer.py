@@ -85,6 +85,9 @@ class Issuer(Protocol):
     def order(self, account: Account, host: str, replaces: str) -> str:
         """Place an order, and return its URL; raises :class:`AcmeError`.  ``replaces``: a ``renewal_id``, or empty."""
 
+    def token(self, account: Account, url: str) -> str:
+        """The token of an order's pending challenge in base64url, or empty; raises :class:`AcmeError`."""
+
     def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
         """Take the next step of an order, whoever took the previous one; raises :class:`AcmeError`."""
 

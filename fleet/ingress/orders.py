@@ -26,6 +26,8 @@ OUTAGE_S = 10.0
 REFUSALS_PER_HOUR_MAX = 4
 #: How long a first order waits for the leader to reach the ingress by the host name.
 DOUBT_S = 10.0
+#: How long the ingresses get to load the token of a challenge.
+TOKEN_S = 10.0
 #: The pause after an attempt whose outcome was never stored.
 INTERRUPTED_S = 20.0
 #: How long an order may stay incomplete.
@@ -95,7 +97,12 @@ def after_probe(order: OrderRecord, doubt: str, now: float) -> tuple[OrderRecord
 
 def placed(order: OrderRecord, url: str) -> OrderRecord:
     """The record once the server has accepted an order."""
-    return replace(order, url=url, next_at=0.0, outages=0)
+    return replace(order, url=url, token="", next_at=0.0, outages=0)
+
+
+def announced(order: OrderRecord, token: str, now: float) -> OrderRecord:
+    """The record that tells the ingresses which challenge is the cluster's."""
+    return replace(order, token=token, next_at=now + TOKEN_S)
 
 
 def failed(order: OrderRecord, error: AcmeError, now: float) -> OrderRecord:

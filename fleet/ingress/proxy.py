@@ -67,6 +67,8 @@ class Layout:
     maintenance: Mapping[str, MaintenancePage] = field(default_factory=dict)  # of the routes that are in maintenance
     #: by route, the headers that its service trusts for a visitor's identity, on this route or on another
     identities: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    #: the host names whose ACME challenges go to a service, each with the token of the cluster's order if there is one
+    tokens: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

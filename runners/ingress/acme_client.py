@@ -113,6 +113,12 @@ class AcmeClient:
                         raise
             return _post(client, url, _NewOrder(identifiers=names)).headers["Location"]
 
+    def token(self, account: Account, url: str) -> str:
+        with self._signed_in(account) as client:
+            order = messages.Order.from_json(_post(client, url).json())
+            pending = _pending_challenges(client, order)
+            return next((encode_b64jose(challenge.chall.token) for challenge in pending), "")
+
     def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
         with self._signed_in(account) as client:
             order = messages.Order.from_json(_post(client, url).json())

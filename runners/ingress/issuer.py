@@ -67,6 +67,9 @@ class HostIssuer(Issuer):
     def order(self, account: Account, host: str, replaces: str) -> str:
         return self._acme.order(account, host, replaces)
 
+    def token(self, account: Account, url: str) -> str:
+        return self._acme.token(account, url)
+
     def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
         return self._acme.advance(account, url, host, key)
 

@@ -7,13 +7,15 @@ import socket
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 
+from fleet.ingress.challenges import PROBE_PREFIX
+
 #: Seconds for connecting to each address, and for each read.
 PROBE_S = 3.0
 
 
 def probe(host: str, thumbprint: str, port: int = 80) -> str:
     """What went wrong; empty if the answer is right.  Blocks, follows no redirect, and repeats none of the answer."""
-    token = secrets.token_urlsafe(32)
+    token = PROBE_PREFIX + secrets.token_urlsafe(32)
     expected = f"{token}.{thumbprint}".encode()
     try:
         with closing(HTTPConnection(host, port, timeout=PROBE_S)) as connection:

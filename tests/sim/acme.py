@@ -81,6 +81,10 @@ class SimIssuer(HostIssuer):
         self._server.orders.append(Order(host, replaces))
         return str(len(self._server.orders) - 1)
 
+    def token(self, account: Account, url: str) -> str:
+        self._server.request("token")
+        return f"token-{url}" if self._server.orders[int(url)].status == "pending" else ""
+
     def advance(self, account: Account, url: str, host: str, key: bytes) -> Issued | Pending:
         server = self._server
         server.request("advance")

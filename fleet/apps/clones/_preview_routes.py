@@ -138,7 +138,7 @@ def derive(template: Template, production: Mapping[str, UnitSpec]) -> dict[str, 
 def _web_routes(spec: UnitSpec) -> Iterable[Route]:
     """Yield a service's routes with host names.  They get the container's port, because a clone publishes none."""
     published = [port for port in spec.container.publish if port.protocol == "tcp"] if spec.container else []
-    for route in spec.routes:
+    for route in (route for route in spec.routes if not routes.is_for_challenges(route.name)):
         if route.host.startswith(TLS):  # Only its protections apply, because its port speaks TLS.
             yield Route(route.host.removeprefix(TLS), options=replace(NO_OPTIONS, **route.options.protections))
         elif route.port.isdigit() and not route.host.startswith(TCP):

@@ -22,6 +22,8 @@ def inherited(entrance: Entrance, present: Mapping[str, Entrance], siblings: Seq
 
     ``present`` has the present routes by name, and ``siblings`` those that may lead to the same port of its service.
     """
+    if routes.is_for_challenges(entrance.name):  # It admits nothing but tokens, and can have no protection.
+        return [entrance]
     namesake = present.get(entrance.name)
     if namesake is not None and namesake in siblings and not namesake.route.options.redirect:
         return [protected_like(entrance, namesake)]

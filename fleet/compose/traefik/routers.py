@@ -83,6 +83,8 @@ class Routers:
             options += [f"auth={self._login_url(effects.login)}"] if effects.login else []
             for host, prefix in _matches(protocol, keys.get("rule", ""), entry.port):
                 words = [host + prefix.rstrip("/"), *options, *_stripping(prefix.rstrip("/"), effects.stripped)]
+                if routes.is_for_challenges(words[0]):
+                    raise Untranslatable(f"{words[0]} gives the service a certificate, so write it as a route instead")
                 text = routes.joined(words)
                 priority = int(keys.get("priority", "0")) or len(keys["rule"])
                 yield Candidate(text, routes.parse(text), prefix, priority, passwords, only_redirects)

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from kernel.host_port import PORT_MAX
 
+from ..since import since
 from . import route_options
 from .route_options import NO_OPTIONS, RouteOptions
 
@@ -30,8 +31,8 @@ WILDCARD = "*."
 TLS = "tls:"
 #: The port of a route that only keeps its requests from a shorter one.  Nothing is expected to listen there.
 DISCARD_PORT = 9
-#: The options that are read here.
-NAMES = ("port", "tls")
+#: The options that are read here.  The empty name stands for the location.
+NAMES = (since("0.12.0", "", lambda location: CHALLENGES in location), "port", "tls")
 _HTTPS_PORT = "443"
 _FORM = "HOST[/PATH][,OPTION...]"
 #: A comma in the value of an option is doubled.
@@ -87,6 +88,11 @@ def is_stream(name: str) -> bool:
     return name.startswith((TCP, TLS))
 
 
+def is_for_challenges(name: str) -> bool:
+    """Whether a route gets the ACME challenges of its host name that the cluster has not ordered."""
+    return name == host_of(name) + CHALLENGES
+
+
 def joined(words: Iterable[str]) -> str:
     """The text of a route, from its location and its options."""
     return ",".join(word.replace(",", ",,") for word in words)
@@ -120,6 +126,8 @@ def parse(text: str) -> Route:
     host, slash, path = location.partition("/")
     tls = _tls(given["tls"][0]) if "tls" in given else Tls.DEFAULT
     route = Route(_host(host, tls), _path(slash + path), port, tls, options)
+    if is_for_challenges(route.name):
+        return _for_challenges(route)
     if options.strips_prefix and not route.path:
         raise ValueError(f"strip-prefix needs a route with a path, like {route.host}/api")
     if options.redirect.lower().rpartition("://")[2] == route.host and not options.strips_prefix:
@@ -135,6 +143,15 @@ def require_private(route: Route) -> None:
         raise ValueError(
             "a preview has production's data, so its route needs allow=, or TLS with password-secret= or auth="
         )
+
+
+def _for_challenges(route: Route) -> Route:
+    """An ACME server asks in plain HTTP, from any address, and without a password."""
+    if route.host.startswith(WILDCARD):
+        raise ValueError(f"{route.name} would get the challenges of many host names; write a route for each name")
+    if route.options != NO_OPTIONS or route.tls not in (Tls.DEFAULT, Tls.NONE):
+        raise ValueError(f"{route.name} serves ACME servers in plain HTTP; remove all options but port=")
+    return route._replace(tls=Tls.NONE)
 
 
 def _passed_through(location: str, words: list[str]) -> Route:
@@ -211,8 +228,8 @@ def _path(text: str) -> str:
             f"{_shown(text)} is not a path: segments of letters, digits and . _ ~ @ : + = -, other than . and ..; "
             "a route includes everything below its path"
         )
-    if f"{path}/".startswith(f"{CHALLENGES}/"):
-        raise ValueError(f"{CHALLENGES} is reserved for the ingress; with tls=none the host name's own route gets it")
+    if path.startswith(f"{CHALLENGES}/"):
+        raise ValueError(f"the paths below {CHALLENGES} are reserved for ACME's tokens; write that path itself")
     return path
 
 

@@ -103,6 +103,13 @@ def test_a_returning_route_is_no_way_around_a_protection(occasion, name):
     assert f"{name},port=80,{OFFICE}" in Returned(occasion, {"web": service(f"Route={name},port=80")}, present).routes
 
 
+@both_ways
+def test_a_returning_route_for_acme_challenges_stays_open(occasion):
+    route = "shop.test/.well-known/acme-challenge,port=80"
+    back = Returned(occasion, {"web": service(f"Route={route}")}, {"web": service(stored(f"shop.test,{OFFICE}"))})
+    assert back.routes == {route, f"shop.test,port=80,{OFFICE}"}
+
+
 @pytest.mark.parametrize("name", ["tcp:8080", "tls:shop.test"])
 def test_a_returning_route_that_cannot_ask_for_the_password_is_left_out(name):
     present = {"web": service(stored(f"shop.test,{PASSWORD}"))}

@@ -50,6 +50,7 @@ class Ingress:
         self.identities: dict[str, tuple[str, ...]] = {}
         self.logins: dict[str, frozenset[Server]] = {}
         self.thumbprint = ""
+        self.tokens: dict[str, str] = {}
         self.shares_checks = False
         self.front, self.is_leaving = Front(), False
         self.held: set[str] = set()
@@ -133,7 +134,7 @@ class Ingress:
         )
         held, stopping = frozenset(self.held), frozenset(self.stopping)
         return Wanted(
-            replace(layout, identities=dict(self.identities)),
+            replace(layout, identities=dict(self.identities), tokens=dict(self.tokens)),
             dict(self.servers),
             dict(self.certificates),
             held,

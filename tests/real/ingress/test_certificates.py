@@ -132,6 +132,36 @@ def test_a_name_that_leads_elsewhere_is_served_internally_until_it_is_corrected(
     served(site, "moving.test", "pebble.pem")
 
 
+MAIL_SERVER = """\
+cd {folder}
+{python} -m http.server --directory webroot $PORT &
+export LEGO_CA_CERTIFICATES={authority}
+until lego --accept-tos --email a@mail.test --server {url} --domains mail.test --http --http.webroot webroot run; do
+    sleep 1
+done
+exec openssl s_server -accept 993 -www -cert .lego/certificates/mail.test.crt -key .lego/certificates/mail.test.key \\
+    -cert_chain .lego/certificates/mail.test.issuer.crt
+"""
+
+
+def test_a_service_and_the_cluster_both_get_a_certificate_for_one_name(site: Site, acme: Pebble) -> None:
+    folder = site.folder / "mail"
+    (folder / "webroot").mkdir(parents=True)
+    script = MAIL_SERVER.format(folder=folder, python=sys.executable, authority=acme.authority, url=acme.directory)
+    (folder / "run").write_text(script)
+    routes = f"Route=mail.test,allow={site.client.address} mail.test/.well-known/acme-challenge"
+    unit = f"[Service]\nExecStart=/bin/sh {folder}/run\n[X-Fleet]\nMachineID=h1\n[X-Argosy]\n{STAYS}\n{routes}\n"
+    site.submit({"mail.service": unit})
+    site.ok("unit", "start", "mail")
+    first = served(site, "mail.test", "pebble.pem")
+    own = ("curl", "-sf", "--cacert", "pebble.pem", "--resolve", f"mail.test:993:{site[1].address}", "--noproxy", "*")
+    wait_until("the service's certificate", lambda: site.client.run(*own, "https://mail.test:993/").stdout, look_s=0.5)
+    site.ok("unit", "stop", "mail")
+    site.ok("certificate", "renew", "mail.test")
+    served(site, "mail.test", "pebble.pem", other_than=first)
+    assert "no ACME certificate for mail.test" not in "".join(path.read_text() for path in site.folder.glob("h*.log"))
+
+
 def test_the_next_leader_finishes_an_order(site: Site, acme: Pebble) -> None:
     leader, marks = int(site.json("cluster", "status")["leader"][1:]), ("Pulled a task", "Issued certificate")
     validated, issued = map(acme.count, marks)

@@ -123,6 +123,25 @@ def test_without_acme_routes_get_internal_certificates_and_nothing_leaves_the_cl
         assert not s.server.requests and not s.stored(SECRETS + ACCOUNT_KEY.encode())
 
 
+def test_every_ingress_has_the_clusters_token_before_a_validation_if_a_service_gets_the_others() -> None:
+    def tokens() -> list[Any]:
+        return [proxy.wanted.layout.tokens for proxy in s.proxies.values() if proxy.wanted and proxy.wanted.layout]
+
+    with scene(agents=1) as s:
+        s.route(HOST, f"{HOST}/.well-known/acme-challenge")
+        s.wait(lambda: s.server.requests["advance"])
+        assert tokens() == [{HOST: "token-0"}] * 2
+        s.expect({ACME: "valid"})
+        s.wait(lambda: tokens() == [{HOST: ""}] * 2)
+        intruder = {"name": "api.service", "content": f"[Service]\nExecStart=/bin/a\n[X-Argosy]\nRoute={HOST}/api\n"}
+        assert f"cannot share {HOST}" in s.refused("unit.submit", files=[intruder])
+        s.route(HOST)
+        s.wait(lambda: tokens() == [{}] * 2)
+        s.skip(61 * DAY_S)
+        s.wait(lambda: s.server.issued(HOST) == 2)
+        assert s.server.requests["token"] == 1
+
+
 def test_a_wildcard_is_ordered_and_renewed_through_the_dns_and_serves_no_other_route() -> None:
     with scene() as s:
         wildcard, own = f"*.{HOST}", {f"internal/own.{HOST}": "valid"}

@@ -13,7 +13,7 @@ from fleet.ingress.front import FRONT, Front
 from fleet.ingress.listeners import has_proxies
 from fleet.ingress.records import CONFIG, SERVING
 from fleet.records import name_in
-from fleet.unitfile.ingress.routes import TLS, Tls, host_of, is_stream
+from fleet.unitfile.ingress.routes import TLS, Tls, host_of, is_for_challenges, is_stream
 from kernel import host_port
 
 from ..._state.certificates import certificates_of
@@ -31,7 +31,8 @@ async def sites_of(call: Call, units: Iterable[str]) -> list[Site]:
     records = {family(unit): record for unit in units if (record := call.fleet.unit(unit)) is not None}
     claims = [claim for unit, record in records.items() for claim in claims_of(unit, record.content)]
     passed = {claim.route.removeprefix(TLS) for claim in claims if claim.route.startswith(TLS)}
-    terminated = {claim.route: claim.tls for claim in claims if not is_stream(claim.route)}
+    pages = (claim for claim in claims if not is_stream(claim.route) and not is_for_challenges(claim.route))
+    terminated = {claim.route: claim.tls for claim in pages}
     routes = sorted((terminated | dict.fromkeys(passed, Tls.DEFAULT)).items())
     if not routes:
         return []
