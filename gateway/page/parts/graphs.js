@@ -144,7 +144,7 @@ export function graphs(subject, range) {
     return [
       failure && notice("warn", failure),
       figures.length ? [h("div", { class: "graphs" }, figures), h("p", { class: "legend" }, legend(answer))]
-        : empty("No usage data was collected in this range."),
+        : empty("No usage data is available for this range."),
       answer.notices.map((text) => h("p", { class: "footnote" }, sentence(text))),
     ];
   }), rangePicker(range, SPANS));

@@ -72,10 +72,13 @@ export function backupPanel({ backups, standby_copies: copies = [] }) {
 
 export const volumeKey = (row) => `${row.volume} ${row.machine}`;
 
+/** A name that a narrow column breaks after a dot or a slash, rather than within a word. */
+const breakable = (name) => name.split(/(?<=[./])/).map((part) => [part, h("wbr")]);
+
 const room = ({ kind, size, used }) => size > 0 && faint(` · ${kind}, ${used === null ? "" : `${bytes(used)} of `}${bytes(size)}`);
 
 export const VOLUME_COLUMNS = [
-  ["Volume", (row) => [link(address("volumes", row.volume), row.volume), room(row), problems([row.operation])], "name"],
+  ["Volume", (row) => [link(address("volumes", row.volume), breakable(row.volume)), room(row), problems([row.operation])], "name"],
   ["State", (row) => badge(row.state)],
   ["Machine", (row) => [row.machine ? machineLink(row.machine) : NOTHING, row.moving_to && [" → ", machineLink(row.moving_to)]]],
   ["Used by", (row) => unitLinks(row.units), "wide"],
