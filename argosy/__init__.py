@@ -7,7 +7,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from transport.context import Context, ContextError
 
-    from ._answers import App, AppStatus, Deployment, Key, Machine, Release, Unit
+    from ._answers import App, AppStatus, Deployment, Key, Machine, Release, Service, Unit
     from ._cluster import Apps, Cluster, Keys, Machines, Units, connect
     from ._errors import Error, Forbidden, Invalid, NotFound, Timeout, Unavailable
 else:
@@ -47,6 +47,7 @@ __all__ = [
     "Machines",
     "NotFound",
     "Release",
+    "Service",
     "Timeout",
     "Unavailable",
     "Unit",

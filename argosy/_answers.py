@@ -75,11 +75,23 @@ class App(_Aged, frozen=True):
     detail: str
 
 
+class Service(Struct, frozen=True):
+    """A service by the name in its project, and its unit file; ``service`` is empty on a host before 0.12.0."""
+
+    unit: str
+    state: str
+    healthy: int
+    units: int
+    detail: str
+    service: str = ""
+
+
 class AppStatus(App, frozen=True):
-    """An application with its units and releases."""
+    """An application with its units, releases and services."""
 
     instances: list[Unit]
     releases: list[Release]
+    services: list[Service] = []
 
 
 class Deployment(Struct, frozen=True):

@@ -75,9 +75,9 @@ class Comparison:
         checked.update(test.service for test in work.run.tests)
         # A service that has a health check or a test may close a port, so only its routes are compared.
         self._subjects = [
-            replace(subject, ports=()) if subject.name in checked else subject
+            replace(subject, ports=()) if subject.is_among(checked) else subject
             for subject in self._subjects
-            if subject.name not in checked or subject.requests
+            if not subject.is_among(checked) or subject.requests
         ]
         failure = await self._watch("the new release")
         if failure:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.clones.room import NoRoom
 from fleet.apps.rehearsals.records import LINE_CHARS_MAX, LINES_MAX, Candidate, Outcome, Probe
+from fleet.apps.service_names import ServiceNames
 from fleet.causes import Cause, cause_of_old_message
 from fleet.deploy.health import is_starved
 from fleet.figures.values import SAMPLE_S
@@ -22,7 +23,6 @@ from fleet.notify.messages import one_line
 from fleet.records import ALIVE, STATES, UNITS, StateRecord, key_of
 from kernel.errors import ArgosyError, Missing
 
-from ..operator._state.app_services import service_of
 from ..operator.verbs import _app_preview as preview_verbs
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_clone, app_rehearsal, app_service
@@ -253,7 +253,7 @@ class Trial:
         row = min(pending, key=lambda row: row.state == "waiting", default=None)
         if row is None:
             return ""
-        name = service_of(self.clone, row.unit)
+        name = row.label
         return one_line(self._shorten(f"{name} ({row.state}: {row.detail})" if row.detail else f"{name} ({row.state})"))
 
     async def test(self, step: str) -> dict[Probe, Ended]:
@@ -286,7 +286,10 @@ class Trial:
             await work.step(f"watching the services for {lag_s:g} s")
             await work.pause(lag_s)
         await self._note_refusals()
-        services = [replace(service, is_checked=service.is_checked or service.name in tested) for service in services]
+        services = [
+            replace(service, is_checked=True) if tested & {service.name, service.stem} else service
+            for service in services
+        ]
         jobs = {service.name: service.seconds for service in services if service.seconds is not None}
         unchecked = tuple(service.name for service in services if not service.is_checked and not service.is_idle)
         work.run = replace(work.run, report=replace(work.run.report, jobs=jobs, unchecked=unchecked))
@@ -400,12 +403,14 @@ class Trial:
         await work.actor.sleep(REFUSALS_S)
         try:
             logs = await work.do(unit_verbs.LOGS(lines=LINES_MAX, earlier=True, app=self.clone, grep=REFUSED), Logs)
+            services = await work.do(app_rehearsal.SERVICES(self.clone), list[Service])
         except ArgosyError as error:
             work.note(f"the refused connections could not be read: {error}")
             return
+        names = ServiceNames(self.clone, {}, {service.stem: service.name for service in services})
         for stream in logs.streams:
             refused = filter(None, (refusal_in(line.text) for line in stream.lines))
-            refusals.update(f"{service_of(self.clone, stream.unit)}: {refusal}" for refusal in refused)
+            refusals.update(f"{names.of(stream.unit)}: {refusal}" for refusal in refused)
             await self._require_machine(stream)
             await self._require_memory(stream)
         if len(refusals) > LINES_MAX:

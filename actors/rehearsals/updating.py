@@ -16,6 +16,7 @@ from fleet.apps.rehearsals.comparison import Subject
 from fleet.apps.rehearsals.data_formats import data_change, library_change
 from fleet.apps.rehearsals.records import Candidate, DataHold, NewImage, Outcome, Purpose, Rehearsals, Run
 from fleet.apps.rehearsals.updates import Tag
+from fleet.apps.service_names import stem_of
 from fleet.backups.catalog import AppBackup, backup_flaw
 from fleet.backups.tasks import backup_unit
 from fleet.images.names import shortened
@@ -25,7 +26,6 @@ from fleet.troubles import rehearsals as wording
 from fleet.troubles.report import Problem, some
 from kernel.errors import ArgosyError, Failed, Missing
 
-from ..operator._state.app_services import service_of
 from ..operator.verbs import app as app_verbs
 from ..operator.verbs import app_backup, app_rehearsal
 from ..operator.verbs import image as image_verbs
@@ -184,7 +184,7 @@ def require_checks(work: RunWork, services: list[Service], compared: Sequence[Su
     before = {subject.name: subject for subject in compared}
     subjects = [
         replace(
-            before.get(service.name) or Subject(service.name, service.image, False),
+            before.get(service.name) or Subject(service.name, service.image, False, stem=service.stem),
             is_checked=service.is_checked,
             is_started=not service.is_idle,
         )
@@ -197,8 +197,8 @@ def require_checks(work: RunWork, services: list[Service], compared: Sequence[Su
 
 def _services_using(work: RunWork, image: NewImage, subjects: Sequence[Subject]) -> list[Subject]:
     """Return those of ``subjects`` that run this image."""
-    services = {service_of(work.name, unit) for unit in image.units}
-    return [subject for subject in subjects if subject.name in services]
+    services = {stem_of(work.name, unit) for unit in image.units}
+    return [subject for subject in subjects if subject.is_among(services)]
 
 
 def _held_back(work: RunWork, subjects: Sequence[Subject]) -> dict[str, str]:

@@ -168,7 +168,7 @@ def find_project(session: ClientSession, first: str | None, takes: str, for_prev
     found = look_up(session, heading.name, heading.checkout)
     if first is not None and takes == "service" and service_key(first) not in found.services:
         if found.services:
-            services = ", ".join(found.services)
+            services = ", ".join(found.service_names or found.services)
             unknown = f"unknown application {first[:80]}, and the project here has no such service; it has {services}"
             die(show.cell(unknown), FAILED)
         return None

@@ -81,7 +81,7 @@ def service_table(status: AppStatus) -> Table:
     for unit in status.instances:
         units.get(_service_of(unit.unit, units), []).append(unit)
     columns: ColumnsOf[ServiceRow] = [
-        ("SERVICE", lambda row: row.unit.removeprefix(f"{status.app}-").removesuffix(".service").removesuffix("@")),
+        ("SERVICE", lambda row: row.label),
         ("STATE", lambda row: row.state),
         ("HEALTHY", lambda row: f"{row.healthy}/{row.units}"),
         ("MACHINE", lambda row: _machines(units[row.unit])),

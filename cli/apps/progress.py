@@ -52,7 +52,7 @@ _HAS_INIT = "If its program stops on another signal, set stop_signal; if it need
 #: The number of polls in a row in which a service must be down to fail a deployment that does not change it.
 _DOWN_POLLS = 4
 SERVICE_TABLE: ColumnsOf[ServiceRow] = [
-    ("SERVICE", lambda row: row.unit),
+    ("SERVICE", lambda row: row.label),
     ("STATE", lambda row: row.state),
     ("HEALTHY", lambda row: f"{row.healthy}/{row.units}"),
     ("DETAIL", lambda row: row.detail),
@@ -389,7 +389,7 @@ def _display(is_quiet: bool, is_brief: bool = False) -> Iterator[Callable[[list[
         def print_news(rows: list[ServiceRow]) -> None:
             for row in rows:
                 detail = f": {row.detail}" if row.detail else ""
-                line = show.cell(f"{row.unit}: {row.state}{detail}")
+                line = show.cell(f"{row.label}: {row.state}{detail}")
                 state, lines = printed.get(row.unit, ("", set[str]()))
                 if state != row.state:
                     lines = set()

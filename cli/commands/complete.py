@@ -43,9 +43,7 @@ def applications(context: click.Context, _: click.Parameter, typed: str) -> list
 
 def services(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
     """The services of the application in the argument ``name``."""
-    prefix = f"{context.params.get('name')}-"
-    found = [unit.removeprefix(prefix) for unit in _names(context, "unit", prefix + typed)]
-    return sorted({unit.removesuffix(".service").partition("@")[0] for unit in found if unit.endswith(".service")})
+    return _names(context, "service", typed, app=context.params.get("name") or "")
 
 
 def machines(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
@@ -70,7 +68,7 @@ def _expanded(word: str) -> str:
     return os.path.expanduser(os.path.expandvars(word))
 
 
-def _names(context: click.Context, kind: Kind, prefix: str) -> list[str]:
+def _names(context: click.Context, kind: Kind, prefix: str, **more: str) -> list[str]:
     from actors.operator.verbs import name as name_verbs
 
     given = context.find_root().params
@@ -81,7 +79,7 @@ def _names(context: click.Context, kind: Kind, prefix: str) -> list[str]:
         with suppress(Exception, SystemExit):  # the command itself will say what is wrong
             if not session.is_http:
                 client = session.client()  # not session.call(), which may rewrite the context file
-                found.extend(client.ask(name_verbs.LIST(kind, prefix), WAIT_S))
+                found.extend(client.ask(name_verbs.LIST(kind, prefix, **more), WAIT_S))
 
     thread = threading.Thread(target=ask, daemon=True)  # getaddrinfo(3) has no timeout
     thread.start()

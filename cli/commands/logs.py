@@ -97,15 +97,21 @@ def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **
 
 def _units_of(session: ClientSession, app: str, services: tuple[str, ...]) -> list[str]:
     """The units of an application's services, also of those that it had in earlier releases."""
-    from fleet.unitfile import names
+    from fleet.apps.service_names import ServiceNames, stem_of
 
     status = session.fetch(app_verbs.STATUS.query(app))
-    files = [unit for release in status.releases for unit in release.changes]
-    files += [row.unit for row in status.services]
-    known = {names.parse(unit).prefix.removeprefix(f"{app}-"): unit for unit in files if not unit.endswith(".timer")}
-    if unknown := [service for service in services if service not in known]:
-        die(f"{app} has no service {unknown[0]}; it has {', '.join(sorted(known))}", USAGE)
-    return [known[service] for service in services]
+    earlier = {stem_of(app, unit): unit for one in status.releases for unit in one.changes if unit.endswith(".service")}
+    live = [row for row in status.services if row.unit.endswith(".service")]
+    recorded = {stem: name for release in status.releases for stem, name in release.service_names.items()}
+    recorded |= {stem_of(app, row.unit): row.service for row in live}
+    known = ServiceNames(app, dict.fromkeys([*earlier.values(), *(row.unit for row in live)], ""), recorded)
+    units = []
+    for service in services:
+        stem = known.find(service)
+        if not stem:
+            die(known.unknown(service), USAGE)
+        units += [row.unit for row in live if stem_of(app, row.unit) == stem] or [earlier[stem]]
+    return units
 
 
 def _print_logs(

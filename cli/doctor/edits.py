@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Collection
 from contextlib import suppress
@@ -17,10 +16,10 @@ from actors.operator.verbs.app_service import Replica
 from fleet import memory_settings
 from fleet.apps.deployed import Deployed
 from fleet.apps.invocation import Invocation
-from fleet.apps.project import slug
 from fleet.apps.rehearsals.comparison import Subject
 from fleet.apps.rehearsals.records import Purpose
 from fleet.apps.replicas import instance_spec
+from fleet.apps.service_names import ServiceNames, stem_of
 from fleet.compose.kinds import STACK
 from fleet.figures.series import KEPT_S, RECENT_S, Column
 from fleet.troubles import overrides
@@ -43,7 +42,6 @@ _RESTART = "no-restart"
 _WEAK = "weak-health-check"
 _LOW = "low-memory-limit"
 _EDITABLE = (_HEALTH, _MEMORY, _RESTART, _WEAK, _LOW)
-_ALIAS = re.compile(r"^NetworkAlias=(\S+)$", re.MULTILINE)
 #: What is assumed of a project whose live release has recorded nothing.
 _UNKNOWN = Invocation("compose.override.yaml")
 
@@ -103,14 +101,14 @@ class _Override:
 
     def examine(self, ids: Collection[str], needs_limits: bool, deadline: float) -> None:
         """Find the lines for the problems with these ids."""
+        names = ServiceNames(self._application, self._deployed.texts, self._deployed.service_names)
         for unit, text in self._deployed.texts.items():
             if not unit.endswith(".service") or time.monotonic() > deadline:
                 continue
             spec = instance_spec(unit, text)
             if not spec.is_compose_service or spec.container is None or spec.container.is_pod:
                 continue
-            stem = spec.name.prefix.removeprefix(f"{self._application}-")
-            name = next((alias for alias in _ALIAS.findall(text) if slug(alias) == stem), stem)
+            name = names.of(unit)
             if f"{_RESTART}/{unit}" in ids:
                 self._add(f"{_RESTART}/{unit}", name, list(overrides.RESTART))
             if needs_limits and not spec.container.memory:
@@ -120,7 +118,11 @@ class _Override:
             for kind in (_HEALTH, _WEAK):
                 if f"{kind}/{unit}" in ids and not spec.container.pod:  # A pod's ports may be another service's.
                     with suppress(*LOSSES):
-                        self._add(f"{kind}/{unit}", name, self._health_check(stem, replaces=kind == _WEAK))
+                        self._add(
+                            f"{kind}/{unit}",
+                            name,
+                            self._health_check(stem_of(self._application, unit), replaces=kind == _WEAK),
+                        )
             if unit in self.unmeasured and name in self._lines:
                 self._lines[name].insert(0, f"# No mem_limit yet: {overrides.TOO_BRIEF}.")
 
@@ -153,7 +155,7 @@ class _Override:
             self._solved.add(problem_id)
 
     def _memory_limit(self, unit: str, name: str, spec: UnitSpec, container: ContainerSpec) -> list[str]:
-        subject = self._subject(spec.name.prefix.removeprefix(f"{self._application}-"))
+        subject = self._subject(stem_of(self._application, unit))
         running = subject.seen.memory if subject is not None and subject.seen is not None else None
         if running is None:
             return []  # Its image may start a JVM, or name sizes of its own.
@@ -197,7 +199,7 @@ class _Override:
             with suppress(*LOSSES):
                 command = app_rehearsal.SUBJECTS(self._application, compares=True, examined=service)
                 subjects = msgspec.convert(self._session.try_call(command), list[Subject])
-                self._subjects.update((subject.name, subject) for subject in subjects)
+                self._subjects.update((service, subject) for subject in subjects)
         return self._subjects[service]
 
     @cached_property

@@ -19,10 +19,10 @@ from ..unitfile.spec import UnitSpec
 from ..volumes import of_images, writes
 from ..wording import first_of
 from ._predecessors import predecessor
-from .differences import service_of
 from .parts import Seen
 from .records import Contents, Part, Release
 from .replicas import instance_spec
+from .service_names import ServiceNames
 from .storage import mounts
 
 #: The most services that one sentence names.
@@ -134,19 +134,19 @@ def _data_of(spec: UnitSpec) -> dict[str, str]:
     return {target: source for target, source in data.items() if of_images.is_database("", [target])} or data
 
 
-def about_run(application: str, job: str, due: Due) -> str:
+def about_run(names: ServiceNames, job: str, due: Due) -> str:
     """Return the line of a plan for a job that the release runs after its services."""
-    services = _listed(application, due.emptied + due.followed)
-    return f"note: {service_of(application, job)} runs after {services}, because {_cause(application, due)}"
+    services = _listed(names, due.emptied + due.followed)
+    return f"note: {names.of(job)} runs after {services}, because {_cause(names, due)}"
 
 
-def about_omission(application: str, job: str, due: Due, units: Iterable[str], why: str = "") -> str:
+def about_omission(names: ServiceNames, job: str, due: Due, units: Iterable[str], why: str = "") -> str:
     """Return the line of a plan for a job that is due, and is left to a person. Without ``why``, it has keepers."""
     command = shlex.join(["argosy", "unit", "restart", *units])
     level = "warning" if why or due.followed else "note"
-    why = why or f"its work may be in the data of {_listed(application, due.keepers)}"
+    why = why or f"its work may be in the data of {_listed(names, due.keepers)}"
     return (
-        f"{level}: {_cause(application, due)}, but {service_of(application, job)} does not run after that, because "
+        f"{level}: {_cause(names, due)}, but {names.of(job)} does not run after that, because "
         f"{why}; if it has to, run '{command}' afterwards"
     )
 
@@ -156,7 +156,8 @@ def about_failures(application: str, release: Release) -> str:
     failed = list(release.failed_setups.items())
     if not failed:
         return ""
-    jobs = ", ".join(f"{service_of(application, job)} ({why})" for job, why in failed[:_NAMED_MAX])
+    names = ServiceNames(application, {}, release.service_names)
+    jobs = ", ".join(f"{names.of(job)} ({why})" for job, why in failed[:_NAMED_MAX])
     command = shlex.join(["argosy", "unit", "restart", *release.failed_setups])
     return (
         f"release {release.number} has gone on without the job {jobs}, so a service may be unprepared. "
@@ -164,14 +165,14 @@ def about_failures(application: str, release: Release) -> str:
     )
 
 
-def _cause(application: str, due: Due) -> str:
+def _cause(names: ServiceNames, due: Due) -> str:
     services = due.emptied or due.followed
     if due.emptied:
         verb = "starts without its data" if len(services) == 1 else "start without their data"
     else:
         verb = "is replaced" if len(services) == 1 else "are replaced"
-    return f"{_listed(application, services)} {verb}"
+    return f"{_listed(names, services)} {verb}"
 
 
-def _listed(application: str, parts: tuple[str, ...]) -> str:
-    return first_of([service_of(application, name) for name in parts], _NAMED_MAX)
+def _listed(names: ServiceNames, parts: tuple[str, ...]) -> str:
+    return first_of([names.of(name) for name in parts], _NAMED_MAX)

@@ -32,6 +32,8 @@ class Deployed(Struct, frozen=True):
     keeps_rights: bool = False
     #: the options with which it was deployed, if they are known
     invocation: Invocation | None = None
+    #: by stem, the names of services that its history has
+    service_names: dict[str, str] = {}
 
     @property
     def version(self) -> str:

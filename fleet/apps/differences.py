@@ -5,6 +5,8 @@ Values are shown only for keys that cannot hold a password, because the result e
 
 from __future__ import annotations
 
+__lazy_modules__ = ["fleet.apps.service_names"]
+
 import re
 from collections.abc import Iterable, Iterator
 
@@ -14,6 +16,7 @@ from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
 from ..unitfile.container import private_values
 from ..unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from ..wording import first_of
+from .service_names import ServiceNames
 
 #: The unit keys that each key of a Compose service is translated into.
 _TRANSLATIONS = {
@@ -204,12 +207,12 @@ def other_form(unit: str) -> str:
     return unit.replace("@.", ".") if "@." in unit else "@.".join(unit.rsplit(".", 1))
 
 
-def describe(application: str, old: Version, new: Version) -> list[str]:
+def describe(names: ServiceNames, old: Version, new: Version) -> list[str]:
     """Return a phrase for each difference, such as ``environment DEBUG added``.  There is always at least one."""
     derived = list(_about_keys(old, new, are_derived=True))
     followed = [unit for unit, version in new.restarts_with.items() if old.restarts_with.get(unit) != version]
     if followed:
-        derived.append(f"restarts with {_listed(service_of(application, unit) for unit in followed)}")
+        derived.append(f"restarts with {_listed(map(names.of, followed))}")
     return written_changes(old, new) or derived or ["its unit file changed"]
 
 

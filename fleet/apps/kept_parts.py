@@ -7,18 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from .differences import service_of
 from .parts import Seen
 from .records import Change, Contents
+from .service_names import ServiceNames
 
 
 def missing_requirement(application: str, kept: Contents, new: Contents) -> str:
     """Return why a kept part could not go on running in the new release, or an empty string."""
+    names = ServiceNames(application, kept.by_name())
     for name, part in kept.parts.items():
         for needed in part.requires:
             if needed not in new.parts:
                 return (
-                    f"{service_of(application, name)} stays as it is, because its profile is off, but it needs "
+                    f"{names.of(name)} stays as it is, because its profile is off, but it needs "
                     f"{needed}, which this release removes. Update it with --profile, or remove it with --no-profile"
                 )
     return ""
@@ -30,12 +31,13 @@ def outdated_folder(application: str, kept: Contents, new: Contents) -> str:
     Each start of a container brings its own version of a mounted folder into the volume.
     """
     brought = {pair for name, part in new.parts.items() if name not in kept.parts for pair in part.synced}
+    names = ServiceNames(application, kept.by_name())
     for name, part in kept.parts.items():
         own = dict(part.synced)
         for volume, version in sorted(brought):
             if own.get(volume, version) != version:
                 return (
-                    f"{service_of(application, name)} stays as it is, because its profile is off, but its next start "
+                    f"{names.of(name)} stays as it is, because its profile is off, but its next start "
                     f"would undo your edits in the volume {volume}. Update it with --profile, or remove it with "
                     "--no-profile"
                 )

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["fleet.apps.service_names"]
+
 from collections.abc import Mapping
 
 from msgspec import Struct
 
-from ..unitfile import names, parser
+from ..unitfile import parser
 from ..unitfile.ingress import routes
 from . import choices
 from .choices import Choice, ChoiceKey, Kind
 from .confinement import sample_of
+from .service_names import ServiceNames
 
 
 class ListedRoute(Struct, frozen=True, order=True):
@@ -45,14 +48,16 @@ def _subject(route: str) -> str:
 
 def listed(application: str, texts: Mapping[str, str]) -> list[ListedRoute]:
     """The routes in the unit files of a release."""
+    services = ServiceNames(application, texts)
     found = []
     for unit, text in texts.items():
         if "Route" not in text or not unit.endswith(".service"):
             continue
         stored = {choice.subject: choice.service for choice in choices.read([text]) if choice.kind == Kind.ROUTE}
-        stem = names.parse(unit).prefix.removeprefix(f"{application}-")
         for route in parser.load_shared(sample_of(unit), text).routes:
             subject = _subject(route.name)
             options = tuple(route.options.summary())
-            found.append(ListedRoute(route.name, stored.get(subject, stem), route.port, subject in stored, options))
+            found.append(
+                ListedRoute(route.name, stored.get(subject, services.of(unit)), route.port, subject in stored, options)
+            )
     return sorted(found)

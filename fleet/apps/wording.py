@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["fleet.apps.service_names"]
+
 from collections.abc import Iterable, Sequence
-from itertools import islice
 
 from msgspec.structs import replace
 
 from kernel.one_line import joined
 
-from ..unitfile import names
-from .differences import service_of
 from .records import AppRecord, Release
+from .service_names import ServiceNames, recorded_in
 
-#: The most lines of a release's summary, and the most names of services, that its history keeps.
+#: The most lines of a release's summary that its history keeps.
 LINES_MAX = 10
 #: The most characters of one such line.
 LINE_CHARS_MAX = 200
@@ -27,14 +27,13 @@ def summary_lines(changes: Iterable[tuple[str, Sequence[str]]]) -> list[str]:
     return [f"{', '.join(services)}: {phrases}" for phrases, services in groups.items()]
 
 
-def with_summary(release: Release, changes: Sequence[tuple[str, Sequence[str]]], stems: Sequence[str]) -> Release:
-    """Return a release with a summary of limited size. ``stems`` has each changed service's name in its unit."""
+def with_summary(release: Release, changes: Sequence[tuple[str, Sequence[str]]]) -> Release:
+    """Return a release with a summary of limited size."""
     lines = summary_lines(changes)
     kept = [_shortened(line) for line in lines[:LINES_MAX]]
     if len(lines) > LINES_MAX:
         kept.append(f"and {len(lines) - LINES_MAX} more changes")
-    renamed = ((stem, _shortened(name)) for stem, (name, _) in zip(stems, changes, strict=True) if stem != name)
-    return replace(release, summary=tuple(kept), service_names=dict(islice(renamed, LINES_MAX)))
+    return replace(release, summary=tuple(kept))
 
 
 def _shortened(text: str) -> str:
@@ -53,8 +52,7 @@ def about_unit(application: str, record: AppRecord, unit: str, reason: str) -> s
     reading = release.reading or record.reading_of(record.current)
     if not application or reading is None or reading.kind == "units":
         return f"{unit}: {reason}"
-    stem = service_of(application, names.parse(unit).prefix)
-    service = release.service_names.get(stem, stem)
+    service = ServiceNames(application, {}, recorded_in(record) | release.service_names).of(unit)
     if reason.startswith("it "):
         return f"{service} {reason.removeprefix('it ')}"
     return f"{service}: {reason}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from ..apps.choices import Choice, ChoiceKey
@@ -41,6 +42,12 @@ class Names:
         """Give a thing exactly this name."""
         self._given[thing] = name
         self._taken.add(name)
+
+
+def stems_of(services: Iterable[str]) -> dict[str, str]:
+    """Return the stem of each service's unit. Those whose names are valid stems come first, so that they keep them."""
+    names = Names()
+    return {name: names.of(name, name) for name in sorted(services, key=lambda name: (slug(name) != name, name))}
 
 
 @dataclass(slots=True)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from ..apps.choices import Choice, Kind
-from ..apps.project import slug
-from .context import Context
+from .context import Context, stems_of
 
 
 def scale_to_zero(context: Context) -> None:
@@ -33,7 +32,7 @@ def record(context: Context) -> None:
 def service_named(context: Context, name: str) -> str:
     """The service that an option means, by its own name or that of its unit; empty if there is none."""
     services = context.model.services
-    return name if name in services else next((other for other in sorted(services) if slug(other) == name), "")
+    return name if name in services else next((other for other, stem in stems_of(services).items() if stem == name), "")
 
 
 def _omissions(context: Context) -> list[Choice]:

@@ -6,13 +6,16 @@ release.
 
 from __future__ import annotations
 
+__lazy_modules__ = ["fleet.apps.service_names"]
+
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from ..apps import choices
 from ..apps.differences import service_of
 from ..apps.project import slug
-from .context import Context
+from ..apps.service_names import ServiceNames
+from .context import Context, stems_of
 
 _PLACE = ("profiles",)
 
@@ -30,29 +33,30 @@ def keep_services(context: Context) -> tuple[list[str], list[str]]:
         known = ", ".join(source.inactive_profiles) or "none"
         context.report.refuse(("--no-profile",), f"{profile[:80]!r} is not among the profiles that are off: {known}")
     live = source.deployed.texts if source.deployed is not None else {}
-    enabled = {slug(name) for name in context.model.services}
+    enabled = set(stems_of(context.model.services).values())
     others = {unit for unit in live if service_of(context.application, unit) not in enabled}
+    names = ServiceNames(context.application, live)
     kept = []
     ended = []
-    for service, profiles in sorted(_inactive_services(context, others).items()):
+    for service, profiles in sorted(_inactive_services(context, names, others).items()):
         units = _units_of(context.application, service, others) if service not in enabled else []
         if units and set(profiles).isdisjoint(source.ended_profiles):
             kept += units
             options = f"'--profile {profiles[0]}' updates it, and '--no-profile {profiles[0]}' removes it"
-            context.report.note(("services", service), f"it stays as it is; {options}")
+            context.report.note(("services", names.of_stem(service)), f"it stays as it is; {options}")
         else:
             ended += units
     _leave_out_choices(context, live, kept)
     return kept, ended
 
 
-def _inactive_services(context: Context, live: Collection[str]) -> dict[str, list[str]]:
+def _inactive_services(context: Context, names: ServiceNames, live: Collection[str]) -> dict[str, list[str]]:
     """Return the profiles of each service that is not enabled, by the name of its unit."""
     source = context.source
     if source.inactive_services is None:  # Compose cannot tell, so any live service may be one of them.
         services = (service_of(context.application, unit) for unit in live if unit.endswith(".service"))
         return {service.removesuffix("-pod"): list(source.inactive_profiles) for service in services}
-    return {slug(name): list(profiles) for name, profiles in source.inactive_services.items()}
+    return {names.find(name) or slug(name): list(profiles) for name, profiles in source.inactive_services.items()}
 
 
 def _units_of(application: str, service: str, live: Collection[str]) -> list[str]:

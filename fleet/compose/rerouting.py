@@ -15,11 +15,12 @@ from ..apps.choices import Choice, Kind
 from ..apps.database_ports import LOOPBACK
 from ..apps.exposure.files import insertion
 from ..apps.namespace import Namespace, split_lines
-from ..apps.project import Note, slug
+from ..apps.project import Note
 from ..apps.records import Part
 from ..apps.restart_with import as_submitted
+from ..apps.service_names import ServiceNames, stem_of
 from ..container.database_ports import exposed_database
-from ..unitfile import names, quoting, syntax
+from ..unitfile import quoting, syntax
 from ..unitfile.container import values
 from ..unitfile.ingress import routes
 from . import networking, routing, written_routes
@@ -48,9 +49,10 @@ def reroute(application: str, parts: Mapping[str, Part], wanted: Collection[Choi
     for choice in choices.suspended(part.content for part in parts.values()):
         if choice.kind == Kind.ROUTE:
             raise ComposeFileNeeded(f"the stored route {choice.subject} does not fit the live release")
+    names = ServiceNames(application, {file: part.content for file, part in parts.items()})
     by_file: dict[str, list[Choice]] = {}
     for choice in sorted(wanted):
-        by_file.setdefault(_file_of(application, parts, choice), []).append(choice)
+        by_file.setdefault(_file_of(names, parts, choice), []).append(choice)
     texts = {file: as_submitted(part.content) for file, part in parts.items()}
     report = Report(application, ())
     for file, part in parts.items():
@@ -61,18 +63,13 @@ def reroute(application: str, parts: Mapping[str, Part], wanted: Collection[Choi
     return Rerouted(texts, report.notes())
 
 
-def _file_of(application: str, parts: Mapping[str, Part], choice: Choice) -> str:
+def _file_of(names: ServiceNames, parts: Iterable[str], choice: Choice) -> str:
     """Find the service as the next deployment will: by its name in the Compose file, or by that of its unit."""
-    stems = {_stem(application, file): file for file in parts if file.endswith(".service")}
-    stem = slug(choice.service)
-    if (file := stems.get(stem)) is not None:
-        if choice.service == stem or f"NetworkAlias={choice.service}" in split_lines(parts[file].content):
+    for file in parts:
+        if file.endswith(".service") and choice.service in (stem_of(names.application, file), names.of(file)):
             return file
-    raise ValueError(f"there is no service {choice.service[:80]!r} for {choice.subject}; there are {', '.join(stems)}")
-
-
-def _stem(application: str, file: str) -> str:
-    return names.parse(file).prefix.removeprefix(f"{application}-")
+    known = ", ".join(names.listed())
+    raise ValueError(f"there is no service {choice.service[:80]!r} for {choice.subject}; there are {known}")
 
 
 def _routes_in(setting: syntax.Setting) -> list[str]:
@@ -84,7 +81,8 @@ class _ServiceFile:
 
     def __init__(self, application: str, file: str, text: str, is_job: bool) -> None:
         self._application = application
-        self._stem = _stem(application, file)
+        self._stem = stem_of(application, file)
+        self._name = ServiceNames(application, {file: text}).of(file)
         self._text = text
         self._is_job = is_job
         self._lines = split_lines(text)
@@ -142,9 +140,9 @@ class _ServiceFile:
 
     def _published(self) -> list[Port]:
         if self._find("Container", "Pod") or not self._find("Container", "Image"):
-            raise ComposeFileNeeded(f"{self._stem} is not a container with a network of its own")
+            raise ComposeFileNeeded(f"{self._name} is not a container with a network of its own")
         if any(setting.value == "bridge" for setting in self._find("Container", "Network")):
-            raise ComposeFileNeeded(f"{self._stem} must leave Docker's default bridge for a route")
+            raise ComposeFileNeeded(f"{self._name} must leave Docker's default bridge for a route")
         settings = self._find("Container", "PublishPort")
         found = [port for setting in settings for port in values.publish(setting.value)]
         return [Port(port.port, port.host, port.address, port.protocol) for port in found]
@@ -159,8 +157,8 @@ class _ServiceFile:
             network_mode=next((network for network in networks if network in networking.ENGINES_OWN), ""),
             extension=Extension(route=self._routes_of_file),
         )
-        text = UnitText("Container", ("services", self._stem), report)
-        return Unit(self._stem, self._stem, service, text, self._is_job, None)
+        text = UnitText("Container", ("services", self._name), report)
+        return Unit(self._name, self._stem, service, text, self._is_job, None)
 
     def _routes_of(self, stored: Iterable[Choice]) -> list[routes.Route]:
         settings = (setting for choice in stored for setting in self._stored[choice][1:])
@@ -196,5 +194,5 @@ class _ServiceFile:
 
     def _publications(self, ports: list[Port]) -> list[str]:
         text = UnitText("Container", (), Report("", ()))  # its notes were shown when the ports were deployed
-        networking.add_ports(Unit(self._stem, self._stem, Service(ports=ports), text, False, None))
+        networking.add_ports(Unit(self._name, self._stem, Service(ports=ports), text, False, None))
         return [line for line, _ in text.lines() if line.startswith("PublishPort=")]

@@ -5,7 +5,7 @@ This module sets the order of the work. Each subject, such as images, networks o
 
 from __future__ import annotations
 
-from ..apps.project import Project, check_name, name_from, slug
+from ..apps.project import Project, check_name, name_from
 from ..unitfile import limits, parser, secrets
 from ..unitfile.container import companions, private_values
 from . import (
@@ -29,7 +29,7 @@ from . import (
     swarm,
     unset_variables,
 )
-from .context import COMPLETED, HEALTHY, Context, Names, Unit
+from .context import COMPLETED, HEALTHY, Context, Unit, stems_of
 from .networking import Networks
 from .passwords import Passwords
 from .private_variables import PrivateVariables
@@ -143,12 +143,9 @@ def _add_units(context: Context) -> None:
 
     A unit whose replicas are None is a plain unit; any other is a template with that many instances.
     """
-    names = Names()
     jobs = _depended_on(context, COMPLETED)
-    # Services whose names are already valid unit names come first, so that they keep them.
-    for name in sorted(context.model.services, key=lambda name: (slug(name) != name, name)):
+    for name, stem in stems_of(context.model.services).items():
         service = context.model.services[name]
-        stem = names.of(name, name)
         deploy = service.deploy
         text = UnitText("Container", ("services", name), context.report)
         is_job = name in jobs or deploy.mode.endswith("-job") or bool(service.extension.schedule)

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ..apps import maintenance
-from ..apps.differences import service_of
 from ..apps.parts import Seen
 from ..apps.records import AppRecord, Change, Contents, Phase, Stage
+from ..apps.service_names import ServiceNames, recorded_in
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
 
@@ -28,6 +28,7 @@ def of_application(name: str, record: AppRecord, contents: Contents, seen: Mappi
         return None
     jobs = _awaited_jobs(record, contents, seen)
     job = min(jobs, key=jobs.__getitem__, default="")
+    names = ServiceNames(name, contents.by_name(), recorded_in(record))
     since = _held_since(record, contents)
     number = record.releases[-1].number
     if since is not None:
@@ -35,7 +36,7 @@ def of_application(name: str, record: AppRecord, contents: Contents, seen: Mappi
         summary = f"release {number} keeps {name} {state}"
     elif job:
         since = jobs[job]
-        summary = f"{name} is waiting for its job {service_of(name, job)}"
+        summary = f"{name} is waiting for its job {names.of(job)}"
     else:
         return None
 
@@ -43,7 +44,7 @@ def of_application(name: str, record: AppRecord, contents: Contents, seen: Mappi
     remedy = "To see what it waits for"
     fix = argosy("app", "status", name)
     if job:
-        reason = f"the job {service_of(name, job)} is still running, and is not interrupted"
+        reason = f"the job {names.of(job)} is still running, and is not interrupted"
         remedy = "Check whether the job makes progress, or waits for a lock"
         fix = argosy("unit", "logs", job)
     if record.deployment is not None:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from ..apps.closed_ports import ClosedPort
 from ..apps.project import scoped
+from ..apps.service_names import name_in_spec
 from ..container.database_ports import exposed_database
 from ..network.resolv_conf import DNS_PORT
 from ..scheduling.placement import Candidate
@@ -41,7 +42,7 @@ def of_container(spec: UnitSpec) -> Iterator[Obstacle]:
     if spec.container is None or spec.is_global:
         return
     unit = spec.name.template or spec.name.full
-    service = _service(spec)
+    service = name_in_spec(spec)
     yield from _published_ports(spec, spec.container, unit, service)
     if "host" in spec.container.networks and not spec.is_job:
         reason = f"{service} uses the machine's network, so any port that it opens changes its address in a failover"
@@ -116,12 +117,6 @@ def of_devices(spec: UnitSpec, machines: Iterable[Candidate]) -> Iterator[Obstac
         unit = spec.name.template or spec.name.full
         reason = f"no second machine can run {unit}: {why}"
         yield Obstacle(ObstacleKind.DEVICE, unit, reason, "Equip a second machine alike")
-
-
-def _service(spec: UnitSpec) -> str:
-    """The name by which options mean a unit's service; a pod has that of the service whose network it holds."""
-    name = spec.name.prefix.removeprefix(f"{spec.application}-")
-    return name.removesuffix("-pod") if spec.container is not None and spec.container.is_pod else name
 
 
 def _deploy(spec: UnitSpec, *options: str) -> str:

@@ -80,7 +80,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str, str]]:
     def client(session: ClientSession) -> Any:
         def ask(command: Any, seconds: float) -> list[str]:
             requests.append((session.context, session.endpoint, command.args["kind"]))
-            return [name for name in (*known, "shop-web@.service") if name.startswith(command.args["prefix"])]
+            names = ["web"] if command.args.get("app") == "shop" else [*known, "shop-web@.service"]
+            return [name for name in names if name.startswith(command.args["prefix"])]
 
         return SimpleNamespace(ask=ask)
 

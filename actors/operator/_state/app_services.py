@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Mapping
 
-from fleet.apps.project import slug
-from fleet.apps.records import Contents
+from fleet.apps import database_ports
+from fleet.apps.clones.records import CLONES, CloneRecord
+from fleet.apps.records import APPS, AppRecord, Contents, Part
+from fleet.apps.service_names import ServiceNames, recorded_in, stem_of
 from fleet.ingress.claims import claims_of
-from fleet.unitfile import names, parser
+from fleet.unitfile import parser
 from fleet.unitfile.ingress.routes import is_stream
 from fleet.unitfile.spec import UnitSpec
 from kernel.errors import Missing
@@ -22,20 +24,37 @@ from .units import is_timer
 _STREAMS_SHOWN = 5
 
 
-def parts_of(application: str, parts: Collection[str], service: str) -> list[str]:
+def recorded_names(fleet: FleetMirror, name: str) -> dict[str, str]:
+    """Return by stem the names of services that an application's history has, and that of a clone's source."""
+    clone = fleet.find(CloneRecord, CLONES, name)
+    inherited = recorded_in(fleet.find(AppRecord, APPS, clone.source)) if clone is not None else {}
+    return inherited | recorded_in(fleet.find(AppRecord, APPS, name))
+
+
+def names_of(fleet: FleetMirror, name: str, parts: Mapping[str, Part] | None = None) -> ServiceNames:
+    """Return the names of an application's services: of these parts, or else of the live release."""
+    if parts is None:
+        record = fleet.find(AppRecord, APPS, name)
+        parts = contents(fleet, name, record.current if record is not None else 0).parts
+    return ServiceNames(name, {unit: part.content for unit, part in parts.items()}, recorded_names(fleet, name))
+
+
+def name_of_service(fleet: FleetMirror, spec: UnitSpec) -> str:
+    """Return the name of the service that a stored unit belongs to, or whose network it holds."""
+    return names_of(fleet, spec.application).of_stem(database_ports.service_of(spec))
+
+
+def parts_of(fleet: FleetMirror, name: str, parts: Mapping[str, Part], service: str) -> list[str]:
     """The parts of a service: its unit or template first, and then any extra template and timer."""
-    stems = {part: names.parse(part).prefix.removeprefix(f"{application}-") for part in parts}
-    for wanted in (service, slug(service)):
-        if found := [part for part, stem in stems.items() if stem == wanted]:
-            return sorted(found, key=lambda part: (is_timer(part), part))
-    raise Missing(
-        f"{application} has no service {service[:80]}; it has {', '.join(sorted({*stems.values()})) or 'none'}"
-    )
+    stem = find_service(names_of(fleet, name, parts), service)
+    return sorted((part for part in parts if stem_of(name, part) == stem), key=lambda part: (is_timer(part), part))
 
 
-def service_of(application: str, unit: str) -> str:
-    """The name of a unit within its application."""
-    return names.parse(unit).prefix.removeprefix(f"{application}-")
+def find_service(names: ServiceNames, service: str) -> str:
+    """Return the stem of a service that must exist."""
+    if stem := names.find(service):
+        return stem
+    raise Missing(names.unknown(service))
 
 
 async def specs_of(call: Call, release: Contents) -> list[UnitSpec]:

@@ -9,6 +9,7 @@ from brain.store import Store, prefix_end
 from fleet.apps.records import APPS
 from fleet.records import UNITS, VOLUMES, key_of, name_in, names_in
 
+from .._state.app_services import names_of
 from ..call import Call
 from ..verbs.name import NamesArguments
 
@@ -26,6 +27,8 @@ async def list_names(call: Call, args: NamesArguments) -> list[str]:
     """
     if args.kind == "machine":
         found = {machine.name for machine in call.fleet.machines().values() if machine.name.startswith(args.prefix)}
+    elif args.kind == "service":
+        found = {name for name in names_of(call.fleet, args.app).listed() if name.startswith(args.prefix)}
     elif args.kind == "volume":
         found = await _volumes(call, args.prefix)
     else:

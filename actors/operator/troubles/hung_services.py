@@ -8,6 +8,7 @@ from fleet.troubles import advice
 from fleet.troubles.report import Problem
 from fleet.troubles.trouble import Kind, Trouble
 
+from .._state.app_services import name_of_service
 from ..fleet_mirror import FleetMirror
 
 
@@ -21,5 +22,5 @@ def problems(fleet: FleetMirror, troubles: Iterable[Trouble]) -> Iterator[Proble
             continue
         has_started = any(state.active == "active" for state in fleet.states_of(trouble.unit).values())
         if has_started and spec.container.health_on_failure == "none":
-            service = spec.name.prefix.removeprefix(f"{spec.application}-")
+            service = name_of_service(fleet, spec)
             yield advice.no_healing(trouble.name, spec.application, service)

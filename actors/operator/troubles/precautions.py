@@ -36,7 +36,7 @@ from ...replica.window import scan_samples
 from ...stored_units import unit_record
 from .. import _start_order
 from .._start_order import Replacement
-from .._state.app_services import stored_specs
+from .._state.app_services import name_of_service, stored_specs
 from .._state.private_values import revealed, values_of
 from .._state.units import is_timer
 from .._state.volumes import is_replicated, own_storage
@@ -195,7 +195,7 @@ def _closing_command(fleet: FleetMirror, spec: UnitSpec, ports: set[int]) -> str
     record = fleet.find(AppRecord, APPS, spec.application) if spec.is_compose_service else None
     if record is None or record.invocation is None:
         return ""
-    service = database_ports.service_of(spec)
+    service = name_of_service(fleet, spec)
     options = (word for port in sorted(ports) for word in ("--close-port", f"{service}={port}"))
     return record.invocation.command(spec.application, *options)
 

@@ -47,6 +47,8 @@ class Found(Struct, frozen=True):
     relatives: list[Relative] = []
     #: Whether the name is that of an application which has never had a live release.
     lacks_release: bool = False
+    #: The same services by the names in their files.
+    service_names: list[str] = []
 
 
 FIND = Verb("app.find", FindArguments).answering(Found)

@@ -220,6 +220,14 @@ class ServiceRow(Struct):
     warning: str = ""  # about data that it does not read
     awaited: AwaitedStart | None = None
     closed_routes: tuple[str, ...] = ()  # those whose port is closed in all its instances, as their machines report
+    service: str = ""  # its name in the project; hosts before 0.12.0 do not tell
+
+    @property
+    def label(self) -> str:
+        """The service's name for a table, in which its schedule has a row of its own."""
+        if not self.service:
+            return self.unit
+        return f"{self.service}.timer" if self.unit.endswith(".timer") else self.service
 
 
 class ReleaseRow(Struct):
@@ -250,6 +258,7 @@ class ReleaseRow(Struct):
     hung: tuple[str, ...] = ()  # the services whose old versions it has stopped early, because it was blocked
     retried: str = ""  # the service whose old version did not come back, so that this release was put back
     due_jobs: tuple[str, ...] = ()  # the jobs that it has not run again, although its rollback has lost their work
+    service_names: dict[str, str] = {}  # of the services that are spelled differently in their units, by that spelling
 
 
 class InstanceProgress(Struct):

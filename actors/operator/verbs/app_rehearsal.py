@@ -90,6 +90,7 @@ class Service(Struct, frozen=True):
     seconds: float | None = None  # of a job that this release has run
     lag: float = 0.0  # seconds after the release for which a failure may still be hidden
     only_connects: bool = False  # its health check shows that it has started, and no more
+    stem: str = ""  # its name in its unit
 
 
 def deployment_of(name: str, candidate: Candidate) -> DeployArguments:

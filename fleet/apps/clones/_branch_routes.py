@@ -67,6 +67,7 @@ def follow(
 
     A recorded path keeps its route even if the branch has dropped it. Raise ``ValueError``.
     """
+    template = template._replace(service=preview_routes.key_among(template.service, production))
     original = production[template.service].routes if template.service in production else ()
     front = front_service(template.service, original, {name: spec.routes for name, spec in branch.items()})
     owners = {route.path: name if name in branch else front for name, own in recorded.items() for route in own}

@@ -6,6 +6,8 @@ See docs/decisions/clones.md#a-preview-is-a-clone-with-fixed-protections.
 
 from __future__ import annotations
 
+__lazy_modules__ = ["fleet.apps.service_names"]
+
 import re
 from collections.abc import Iterable, Mapping
 from ipaddress import ip_network
@@ -21,6 +23,7 @@ from ...unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
 from ...unitfile.ingress.routes import TCP, TLS, WILDCARD, Route
 from ...unitfile.spec import UnitSpec
 from ..project import NAME_CHARS_MAX, ProjectError, check_name, scoped
+from ..service_names import name_in_spec
 
 #: The range of a route that admits nobody, because no packet has this source.
 NOBODY = ("::/128",)
@@ -88,6 +91,17 @@ def service_of(application: str, unit: str) -> str:
     return service_key(names.parse(unit).prefix.removeprefix(f"{application}-"))
 
 
+def key_among(name: str, services: Mapping[str, UnitSpec]) -> str:
+    """Return the key of the service with exactly this name, or else the :func:`service_key` of the name."""
+    return next(
+        (key for key, spec in services.items() if name_in_spec(spec) == name and not _is_pod(spec)), service_key(name)
+    )
+
+
+def _is_pod(spec: UnitSpec) -> bool:
+    return spec.container is not None and spec.container.is_pod
+
+
 def template_of(source: str, text: str) -> Template:
     """Read ``SERVICE=*.DOMAIN,OPTIONS``, and raise ``ValueError`` unless that keeps strangers out."""
     service, equals, written = text.partition("=")
@@ -101,7 +115,7 @@ def template_of(source: str, text: str) -> Template:
         raise ValueError(f"port={route.port} is not the number of a port in the container")
     routes.require_private(route)
     secret = options.password_secret and scoped(source, options.password_secret)
-    return Template(service_key(service), route._replace(options=replace(options, password_secret=secret)))
+    return Template(service, route._replace(options=replace(options, password_secret=secret)))
 
 
 def derive(template: Template, production: Mapping[str, UnitSpec]) -> dict[str, list[Route]]:
@@ -110,8 +124,10 @@ def derive(template: Template, production: Mapping[str, UnitSpec]) -> dict[str, 
     ``production`` has the services by :func:`service_key`.  A preview has the paths of all host names that lead to the
     template's service, each with its own protections and with production's.
     """
-    if template.service not in production:
-        raise ValueError(f"there is no service {template.service}; there are {', '.join(sorted(production))}")
+    if (key := key_among(template.service, production)) not in production:
+        known = ", ".join(sorted(set(map(name_in_spec, production.values()))))
+        raise ValueError(f"there is no service {template.service}; there are {known}")
+    template = template._replace(service=key)
     entrances = [_Entrance(service, route) for service, spec in production.items() for route in _web_routes(spec)]
     entrances.sort(key=lambda entrance: (entrance.service != template.service, entrance.route.name))
     own = [route for service, route in entrances if service == template.service and not route.options.redirect]

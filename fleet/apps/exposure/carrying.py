@@ -11,9 +11,9 @@ from ...container.database_ports import BYPASS, exposed_database
 from .. import choices, stored_routes
 from ..choices import Kind
 from ..closed_ports import ClosedPort
-from ..differences import service_of
 from ..records import Contents
 from ..replicas import instance_spec
+from ..service_names import ServiceNames
 from . import closing, healing, live_files, omitting, routing, safe_ports
 from .files import public_ports, publications, spelled
 from .transfer import Transfer
@@ -58,11 +58,12 @@ def differences(application: str, present: Contents, coming: Contents) -> Iterat
 
 def reopened_ports(application: str, present: Contents, coming: Contents) -> Iterator[str]:
     """Yield a warning for each port that a release opens to the network, and that the present one does not."""
+    names = ServiceNames(application, coming.by_name())
     open_ports = set(public_ports(present))
     for unit, port in publications(coming):
         if spelled(port) in open_ports:
             continue
-        service = service_of(application, unit)
+        service = names.of(unit)
         warning = f"warning: {service}: the port {spelled(port)} is published again"
         if database := exposed_database(port.address, port.port, port.protocol):
             warning += f", so {database} is open to the network: {BYPASS}"

@@ -6,7 +6,6 @@ from ...unitfile.ingress import routes
 from .. import closed_ports
 from ..choices import Choice
 from ..closed_ports import ClosedPort
-from ..project import slug
 from .files import Entrance, ServiceFile
 from .transfer import Occasion, Transfer
 
@@ -30,7 +29,7 @@ def carry(transfer: Transfer) -> None:
 
 def _files_of(transfer: Transfer, closed: ClosedPort) -> list[ServiceFile]:
     """Return the service's file.  If it may have another name, return all that do not publish the port now."""
-    if file := transfer.target.get(slug(closed.service)):
+    if file := transfer.target.get(transfer.stem(closed.service)):
         return [file]
     public = {service for service, file in transfer.present.items() if file.public_among(closed)}
     return [file for service, file in transfer.target.items() if service not in public]
@@ -61,7 +60,7 @@ def _drop_tcp_routes(transfer: Transfer, closed: ClosedPort, file: ServiceFile) 
 
 def _record(transfer: Transfer, choice: Choice, closed: ClosedPort) -> None:
     if transfer.may_record and transfer.target:
-        file = transfer.target.get(slug(closed.service)) or transfer.keeper_of(choice)
+        file = transfer.target.get(transfer.stem(closed.service)) or transfer.keeper_of(choice)
         file.insert([choice.line])
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from ...unitfile._relations import SERVICE_RELATIONS
 from ..choices import Choice, Kind
-from ..project import slug
 from .files import ServiceFile, is_public
 from .transfer import Occasion, Transfer
 
@@ -26,7 +25,7 @@ def carry(transfer: Transfer) -> None:
                 _omit(transfer, choice)
     if transfer.occasion is Occasion.RESTORE:
         for choice, file in had.items():
-            if choice not in wanted and slug(choice.subject) in transfer.present:
+            if choice not in wanted and transfer.stem(choice.subject) in transfer.present:
                 _include(transfer, choice, file)
 
 
@@ -42,12 +41,14 @@ def _protective(transfer: Transfer) -> list[Choice]:
     return [
         choice
         for choice in omissions
-        if any(is_public(port) for file in transfer.counterparts(slug(choice.subject)) for port in file.published)
+        if any(
+            is_public(port) for file in transfer.counterparts(transfer.stem(choice.subject)) for port in file.published
+        )
     ]
 
 
 def _omit(transfer: Transfer, choice: Choice) -> None:
-    service = slug(choice.subject)
+    service = transfer.stem(choice.subject)
     file = transfer.target.get(service)
     if file is None or file.publisher is not file or file.unit in transfer.scheduled:
         why = "the release has no such service" if file is None else "it has a schedule, or shares its network"
@@ -65,7 +66,7 @@ def _omit(transfer: Transfer, choice: Choice) -> None:
 
 def _keep_closed(transfer: Transfer, choice: Choice) -> set[int]:
     """Publish none of the ports that an omission has closed, and return them."""
-    service = slug(choice.subject)
+    service = transfer.stem(choice.subject)
     ports = set(transfer.suspended.get(choice, ()))
     if service in transfer.present:
         ports.update(port.port for port in transfer.present[service].published)
@@ -76,7 +77,9 @@ def _keep_closed(transfer: Transfer, choice: Choice) -> set[int]:
 
 def _include(transfer: Transfer, choice: Choice, file: ServiceFile) -> None:
     file.forget([choice])
-    if file.service != slug(choice.subject) or transfer.replicas.get(file.unit) != 0:  # The choice had no effect.
+    if (
+        file.service != transfer.stem(choice.subject) or transfer.replicas.get(file.unit) != 0
+    ):  # The choice had no effect.
         return
     now = transfer.present[file.service]
     if "@" in now.unit or "%i" in file.text:

@@ -11,7 +11,7 @@ from ...unitfile.ingress import routes
 from ...unitfile.ingress.routes import Tls
 from .. import choices
 from ..choices import Choice, Kind
-from ..project import scoped, slug
+from ..project import scoped
 from . import protections
 from .files import Entrance, ServiceFile, Services, with_options
 from .transfer import Occasion, Transfer
@@ -45,7 +45,7 @@ def _suspended(transfer: Transfer) -> _Groups:
             text = with_options(
                 choice.value, [("password-secret", scoped(transfer.application, secret))] if secret else []
             )
-            found += [Entrance(slug(choice.service), text.replace("%", "%%"), port, choice) for port in ports]
+            found += [Entrance(transfer.stem(choice.service), text.replace("%", "%%"), port, choice) for port in ports]
         elif choice.kind == choices.FILE_ROUTE:
             found += [Entrance(choice.service, choice.value, port) for port in ports]
     return _grouped(found)
@@ -129,7 +129,7 @@ class _Routing:
 
     def _file_for(self, entrance: Entrance) -> ServiceFile | None:
         """Find the service of a present route by its name, or else by the route that it had under another name."""
-        named = [slug(entrance.choice.service)] if entrance.choice is not None else []
+        named = [self._transfer.stem(entrance.choice.service)] if entrance.choice is not None else []
         routed = [earlier.service for earlier in self._earlier.get(entrance.subject, ())]
         files = (self._transfer.target.get(service) for service in (entrance.service, *named, *routed))
         return next(filter(None, files), None)

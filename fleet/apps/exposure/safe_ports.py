@@ -35,7 +35,8 @@ def bind_databases(transfer: Transfer) -> None:
                 owner.forget([kept_open])
                 file.bind(port, database_ports.LOOPBACK)
                 transfer.notes.append(
-                    f"note: {service}: the port {spelled(port)} is published only on {database_ports.LOOPBACK}"
+                    f"note: {transfer.name_of(owner)}: the port {spelled(port)} "
+                    f"is published only on {database_ports.LOOPBACK}"
                 )
             elif kept_open in decisions and kept_open.line not in owner.text:
                 owner.insert([kept_open.line])

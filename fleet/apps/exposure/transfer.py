@@ -11,6 +11,8 @@ from ...ingress.claims import Claim
 from ...unitfile.container.section import Publish
 from .. import choices
 from ..choices import Choice, Kind
+from ..project import slug
+from ..service_names import ServiceNames
 from .files import ServiceFile, Services, is_public, spelled
 
 
@@ -55,6 +57,19 @@ class Transfer:
         """The choices that the present release has suspended, each with the ports that it keeps closed."""
         return choices.suspended(file.text for file in self.present.values())
 
+    @cached_property
+    def _names(self) -> list[ServiceNames]:
+        releases = (self.target, self.present)
+        return [ServiceNames(self.application, {file.unit: file.text for file in one.values()}) for one in releases]
+
+    def stem(self, service: str) -> str:
+        """Return the key in ``target`` and ``present`` of the service that a choice names."""
+        return next(filter(None, (names.find(service) for names in self._names)), slug(service))
+
+    def name_of(self, file: ServiceFile) -> str:
+        """Return the name of a file's service in the target's project."""
+        return self._names[0].of(file.unit)
+
     def chosen_of(self, kind: Kind) -> list[Choice]:
         """Return the choices of one kind that the target is to have."""
         return sorted(choice for choice in self.chosen if choice.kind == kind)
@@ -84,7 +99,9 @@ class Transfer:
     def warn_of_host_network(self, file: ServiceFile, now: ServiceFile | None) -> None:
         """Warn if a service whose ports should stay closed returns to its machine's network."""
         if _has_host_network(file) and not (now is not None and _has_host_network(now)):
-            self.notes.append(f"warning: {file.service} uses its machine's network, so its ports cannot be closed")
+            self.notes.append(
+                f"warning: {self.name_of(file)} uses its machine's network, so its ports cannot be closed"
+            )
 
     def close(self, file: ServiceFile, ports: Iterable[Publish]) -> None:
         """Stop publishing those of the ports that other machines could reach."""
@@ -93,7 +110,7 @@ class Transfer:
             file.unpublish(ports)
         for port in ports:
             self.closed.add((file.publisher.service, port))
-            self.notes.append(f"note: {file.publisher.service}: the port {spelled(port)} stays closed")
+            self.notes.append(f"note: {self.name_of(file.publisher)}: the port {spelled(port)} stays closed")
 
     def suspend(self, choice: Choice, ports: Collection[int] = ()) -> None:
         """Record a choice that has no effect now, so that the next deployment which it fits makes it again."""

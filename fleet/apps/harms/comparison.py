@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from ..records import AppRecord, Checkout, Contents, Reading
+from ..service_names import ServiceNames, recorded_in
 from .evidence import Evidence
 
 
@@ -23,3 +24,7 @@ class Comparison(Struct, frozen=True):
     evidence: Evidence = Evidence()
     is_clone: bool = False
     is_administrator: bool = True
+
+    def names(self) -> ServiceNames:
+        """Return the names of the services of both releases."""
+        return ServiceNames(self.name, self.live.by_name() | self.new.by_name(), recorded_in(self.record))

@@ -25,10 +25,11 @@ def find(compared: Comparison) -> Iterator[Harm]:
         if part.units and "PublishPort" in part.content:
             spec = instance_spec(unit, part.content)
             ports = {port.port for port in database_ports.undecided(spec, compared.new.texts())}
-            yield from (_harm(database_ports.service_of(spec), port) for port in sorted(ports))
+            stem = database_ports.service_of(spec)
+            yield from (_harm(compared.names().of_stem(stem), stem, port) for port in sorted(ports))
 
 
-def _harm(service: str, port: int) -> Harm:
+def _harm(service: str, stem: str, port: int) -> Harm:
     return Harm(
         kind=KIND,
         subject=f"{service}={port}",
@@ -39,6 +40,6 @@ def _harm(service: str, port: int) -> Harm:
         remedy=f"'--close-port {service}={port}' closes it, and the address 0.0.0.0 in the file declares it public",
         question=f"Publish it only on {database_ports.LOOPBACK}? Either answer is stored, and restarts {service}.",
         stops=False,
-        on_yes=database_ports.restricted(service, port),
-        on_no=database_ports.kept_open(service, port),
+        on_yes=database_ports.restricted(stem, port),
+        on_no=database_ports.kept_open(stem, port),
     )

@@ -33,12 +33,13 @@ def find(compared: Comparison) -> Iterator[Harm]:
     if theirs is not None and identity.only_renames(ours, theirs, compared.new.by_name(), compared.live.by_name()):
         return
     project = f"the project {ours.stated_name}" if ours.stated_name else "this project"
+    removed = sorted(map(compared.names().of_stem, services))
     yield Harm(
         kind=KIND,
         subject=name,
         text=(
             f"{name} was deployed from another project. Deploying {project} would remove all its services "
-            f"({first_of(sorted(services), _NAMED_MAX)}), and take over its volumes and secrets"
+            f"({first_of(removed, _NAMED_MAX)}), and take over its volumes and secrets"
         ),
         remedy="For a separate application, choose another --name",
         question=f"Replace {name}?",

@@ -25,12 +25,13 @@ def find(compared: Comparison) -> Iterator[Harm]:
             will_be_root = is_root(new) if new else not image_uid
             if old != new and will_be_root and not was_root:
                 present = f"the user {old}" if old else "its image's user"
+                service = compared.names().of_stem(use.service)
                 yield Harm(
                     kind=KIND,
-                    subject=use.service,
-                    text=f"{use.service} runs as {present}, and would become root because its 'user' is empty",
+                    subject=service,
+                    text=f"{service} runs as {present}, and would become root because its 'user' is empty",
                     remedy=f"Set {' and '.join(use.variables) or 'it'}, or remove 'user' to use that of the image",
-                    question=f"Run {use.service} as root?",
+                    question=f"Run {service} as root?",
                 )
                 break
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache, partial
 
+from msgspec.structs import replace
+
 from ...unit_identity import KeyRight
 from ...unitfile.container.inline_secrets import placeholder
 from ...unitfile.container.section import ContainerSpec
@@ -25,11 +27,14 @@ def find(compared: Comparison) -> Iterator[Harm]:
     provenance = record.provenance_of(record.current) if record is not None else None
     unset_before = set(provenance.unset.split()) if provenance is not None else set()
     pairs_of = cache(partial(before_and_after, compared))
+    names = compared.names()
     effects: dict[tuple[str, bool], dict[str, None]] = {}
     for use in compared.evidence.unset:
         newly_unset = [name for name in use.variables if name not in unset_before]
         for before, after in pairs_of(use.service):
-            for effect in _effects(use, before, after, is_new=bool(newly_unset)):
+            for effect in _effects(
+                replace(use, service=names.of_stem(use.service)), before, after, is_new=bool(newly_unset)
+            ):
                 for name in newly_unset or use.variables:
                     effects.setdefault((name, use.key == ENVIRONMENT and not use.entry), {})[effect] = None
     for (name, is_file), listed in sorted(effects.items()):

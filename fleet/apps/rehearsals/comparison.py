@@ -6,7 +6,7 @@ See docs/decisions/clones.md#comparison-with-the-live-release.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from typing import Literal
 
@@ -42,6 +42,11 @@ class Subject(Struct, frozen=True):
     requests: tuple[PageRequest, ...] = ()  # one for each of its HTTP routes
     only_connects: bool = False  # it has a health check that does not count, because it only opens a connection
     seen: Observation | None = None  # only if it was examined for ``doctor``
+    stem: str = ""  # its name in its unit
+
+    def is_among(self, services: Container[str]) -> bool:
+        """Whether these names have it. The tests that versions before 0.12.0 have stored name stems."""
+        return self.name in services or self.stem in services
 
     @property
     def is_comparable(self) -> bool:
@@ -75,7 +80,7 @@ def requests_of(spec: UnitSpec, endpoint: EndpointRecord) -> tuple[PageRequest, 
 
 def with_checks(subjects: Iterable[Subject], checked: Collection[str]) -> list[Subject]:
     """The subjects, of which those with these names count as checked too."""
-    return [replace(subject, is_checked=subject.is_checked or subject.name in checked) for subject in subjects]
+    return [replace(subject, is_checked=subject.is_checked or subject.is_among(checked)) for subject in subjects]
 
 
 def unchecked(users: Sequence[Subject], compares: bool) -> list[str]:

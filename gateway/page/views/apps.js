@@ -34,13 +34,19 @@ export function apps() {
   ];
 }
 
-function services({ app: name, services: rows }) {
-  const serviceLink = (unit) => h("a", { class: "service", href: address("units", unit) }, shortName(unit).replace(`${name}-`, "").replace(/@$/, ""));
+/** Hosts before 0.12.0 tell only the unit. A schedule has a row of its own. */
+function serviceName({ service, unit }) {
+  if (!service) return shortName(unit);
+  return unit.endsWith(".timer") ? `${service}.timer` : service;
+}
+
+function services({ services: rows }) {
+  const serviceLink = (row) => h("a", { class: "service", href: address("units", row.unit) }, serviceName(row));
   const actions = ({ unit, units, state }) => h("div", { class: "actions" },
     isTemplate(unit) && state !== "missing" && actionButton(scale(unit, units)),
     units > 0 && !["completed", "missing"].includes(state) && !unit.endsWith(".timer") && actionButton(restartUnit(unit)));
   return panel("Services", table(rows, (row) => row.unit, [
-    ["Service", (row) => serviceLink(row.unit), "tight name"],
+    ["Service", serviceLink, "tight name"],
     ["State", (row) => badge(row.state), "tight"],
     ["Healthy", (row) => `${count(row.healthy)} / ${count(row.units)}`, "number"],
     ["Detail", (row) => faint(row.detail), "text wide"],

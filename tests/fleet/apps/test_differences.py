@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fleet.apps.differences import Version, describe
+from fleet.apps.service_names import ServiceNames
 from fleet.unitfile.container.engine_keys import ROWS
 
 from ..compose.projects import project
@@ -15,7 +16,9 @@ MONITORED = {"restart": "always", "deploy": {"update_config": {"monitor": "2s"}}
 
 
 def phrases(old, new, is_compose=True):
-    return "; ".join(describe("shop", Version("shop", old, is_compose), Version("shop", new, is_compose)))
+    return "; ".join(
+        describe(ServiceNames("shop", {}), Version("shop", old, is_compose), Version("shop", new, is_compose))
+    )
 
 
 @pytest.mark.parametrize(

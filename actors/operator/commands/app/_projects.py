@@ -14,6 +14,7 @@ from fleet.records import VOLUMES, key_of, name_in
 
 from ....pace import Pace
 from ..._state.app_records import contents
+from ..._state.app_services import names_of
 from ..._state.volumes import volumes_of
 from ...call import Call
 from ...clone_guard import all_clones
@@ -48,11 +49,13 @@ async def find(call: Call, args: FindArguments) -> Found:
     owners = {args.name, *deployed}
     owners.update(name for name, clone in clones.items() if clone.preview is not None and clone.source in owners)
     services = set[str]()
+    written = set[str]()
     for name in owners:
         if (record := fleet.find(AppRecord, APPS, name)) is not None:
             services.update(service_of(name, unit) for unit in contents(fleet, name, record.current).parts)
+            written.update(names_of(fleet, name).listed())
         await pace.count()
-    return Found(exists, deployed, sorted(services), relatives, lacks_release)
+    return Found(exists, deployed, sorted(services), relatives, lacks_release, sorted(written))
 
 
 def _is_relative(args: FindArguments, theirs: Checkout | None, has_its_name: bool) -> bool:

@@ -9,6 +9,7 @@ import msgspec
 from fleet.apps import replicas
 from fleet.apps.rehearsals import comparison
 from fleet.apps.rehearsals.comparison import Subject
+from fleet.apps.service_names import stem_of
 from fleet.container.weak_checks import only_connects
 from fleet.deploy._overlap import in_front
 from fleet.records import EndpointRecord
@@ -22,7 +23,7 @@ from kernel.errors import ArgosyError, Failed, code_of
 from ....pace import Pace
 from ....unit.sessions import SessionError
 from ..._state.app_records import contents
-from ..._state.app_services import service_of
+from ..._state.app_services import names_of
 from ..._state.clones import find_clone
 from ..._state.units import is_timer
 from ...call import Call
@@ -52,21 +53,25 @@ async def list_subjects(call: Call, args: SubjectsArguments) -> list[Subject]:
     fleet = call.fleet
     app = await live_app(call, args.name)
     pace = Pace(call.actor)
+    names = names_of(fleet, args.name)
     found = []
     for unit, part in contents(fleet, args.name, app.current).parts.items():
         await pace.spend(len(part.content))
-        if is_timer(unit) or args.examined not in ("", service_of(args.name, unit)):
+        name = names.of(unit)
+        stem = stem_of(args.name, unit)
+        if is_timer(unit) or args.examined not in ("", name, stem):
             continue
         spec = replicas.instance_spec(unit, part.content)
         if spec.container is None or spec.container.is_pod:
             continue
         states = (state for instance in part.units for state in fleet.states_of(instance).values())
         has_check = part.is_job or spec.is_checked or any(state.health != "none" for state in states)
-        name = service_of(args.name, unit)
         is_started = bool(part.units)
         is_weak = not part.is_job and spec.health is None and only_connects(spec.container)
         is_checked = is_started and has_check and not is_weak
-        subject = Subject(name, spec.container.image, is_checked, is_started, part.is_job, only_connects=is_weak)
+        subject = Subject(
+            name, spec.container.image, is_checked, is_started, part.is_job, only_connects=is_weak, stem=stem
+        )
         if args.compares and is_started and not part.is_job and (replica := await _first(call, args.name, name)):
             requests = await _requests(call, replica)
             visits = [front_page(requests)] if requests and args.examined else []

@@ -18,7 +18,7 @@ from kernel.errors import Failed
 
 from ....pace import Pace
 from ..._state.app_records import contents, rehearsals_of
-from ..._state.app_services import service_of, specs_of
+from ..._state.app_services import name_of_service, specs_of
 from ..._state.volumes import known_volumes
 from ...call import Call
 from ...verbs.app_rehearsal import ImagesArguments, ObstaclesArguments, SubjectsArguments
@@ -59,7 +59,7 @@ def _against_clones(call: Call, name: str, specs: Sequence[UnitSpec]) -> Iterato
     for spec in specs:
         if why := isolation.obstacle(spec):
             remedy = "Move its data into a named volume, or the service into another application"
-            yield f"the service {service_of(name, spec.name.full)} cannot be sealed: {why}. {remedy}"
+            yield f"the service {name_of_service(call.fleet, spec)} cannot be sealed: {why}. {remedy}"
         else:
             sealable.append(spec)
     for omitted in storage.coverage(sealable, known_volumes(call.fleet), call.host.machine).omitted:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
@@ -26,6 +26,7 @@ from fleet.apps.rehearsals.records import (
     Schedule,
 )
 from fleet.apps.restart_with import as_submitted
+from fleet.apps.service_names import ServiceNames, stem_of
 from fleet.backups import tasks
 from fleet.conflicts import Request
 from fleet.container.weak_checks import only_connects
@@ -37,7 +38,7 @@ from ....pace import Pace
 from ..._changes.admission import admit, admit_update
 from ..._changes.edits import EDIT_TRIES
 from ..._state.app_records import catch_up, contents, find_app, rehearsals_of, unchanged
-from ..._state.app_services import parts_of, service_of
+from ..._state.app_services import find_service, names_of, recorded_names
 from ..._state.units import is_timer
 from ...access import Forbidden
 from ...call import Call
@@ -65,7 +66,7 @@ async def rehearse(call: Call, args: RehearseArguments) -> Rehearsals:
     if why := refusal((await plan(call, args)).harms):
         raise Failed(why)
     files, _ = await read_deployed(call, args)
-    tests = checked_tests(args.name, args.tests, files.texts)
+    tests = checked_tests(ServiceNames(args.name, files.texts, recorded_names(call.fleet, args.name)), args.tests)
     texts = {unit: as_submitted(text) for unit, text in files.texts.items()}
     new = Candidate(
         texts=texts,
@@ -155,6 +156,7 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
     pace = Pace(call.actor)
     found = []
     app = find_app(fleet, args.name)
+    names = names_of(fleet, args.name)
     for unit, part in contents(fleet, args.name, app.current).parts.items():
         if is_timer(unit):
             continue
@@ -171,7 +173,8 @@ async def list_services(call: Call, args: AppArguments) -> list[Service]:
         seconds = seconds or [run.ended - run.began for state in states for run in state.runs[-1:]]
         found.append(
             Service(
-                name=service_of(args.name, unit),
+                name=names.of(unit),
+                stem=stem_of(args.name, unit),
                 image=spec.container.image if spec.container is not None else "",
                 is_checked=not is_idle and (part.is_job or has_health),
                 is_idle=is_idle,
@@ -211,17 +214,17 @@ def _require_backups(call: Call, name: str) -> None:
         raise Missing(f"no backups of {name} are set up; first run 'argosy app backup {name} REPOSITORY'")
 
 
-def checked_tests(name: str, tests: tuple[Probe, ...], parts: Collection[str]) -> tuple[Probe, ...]:
-    """Return the tests with the names that the application's parts have, or raise why one cannot run."""
+def checked_tests(names: ServiceNames, tests: tuple[Probe, ...]) -> tuple[Probe, ...]:
+    """Return the tests with the names that the project gives their services, or raise why one cannot run."""
     commands_ = ["".join(test.argv) for test in tests]
     if len(tests) > TESTS_MAX or any(not 0 < len(one) <= TEST_CHARS_MAX or "\0" in one for one in commands_):
         raise BadRequest(f"tests_max: --test takes up to {TESTS_MAX} commands of 1 to {TEST_CHARS_MAX} characters")
-    return tuple(Probe(service_of(name, parts_of(name, parts, test.service)[0]), test.argv) for test in tests)
+    return tuple(Probe(names.of_stem(find_service(names, test.service)), test.argv) for test in tests)
 
 
 async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Rehearsals:
     name = args.name
-    app = await live_app(call, args.name)
+    await live_app(call, args.name)
     if args.every == NEVER:
         return await _edit(call, name, lambda record, app: _disabled(call, record, app, purpose))
     before = rehearsals_of(call.fleet, name).schedules.get(purpose) or Schedule("", call.sponsor, 0.0, None)
@@ -229,8 +232,7 @@ async def _request(call: Call, args: ScheduleArguments, purpose: Purpose) -> Reh
         raise BadRequest(
             f"the schedule's tests were set by {before.sponsor.name}, who has another role; give your own --test"
         )
-    parts = contents(call.fleet, name, app.current).parts
-    tests = checked_tests(name, before.tests if args.tests is None else args.tests, parts)
+    tests = checked_tests(names_of(call.fleet, name), before.tests if args.tests is None else args.tests)
     if not 0 <= (min_age := before.min_age if args.min_age is None else args.min_age) <= AGE_S_MAX:
         raise BadRequest("--min-age: expected a time span of up to a year, such as 72h")
     compares = before.compares if args.compares is None else args.compares

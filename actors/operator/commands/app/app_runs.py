@@ -41,14 +41,14 @@ async def run(call: Call, args: RunArguments) -> OneOff:
     fleet = call.fleet
     name = args.name
     parts = await settled_parts(call, name)
-    if not args.no_deps and (needed := needed_by(parts, parts_of(name, parts, args.service)[:1])):
+    if not args.no_deps and (needed := needed_by(parts, parts_of(fleet, name, parts, args.service)[:1])):
         await _checked(call, args, parts)
         await start_parts(call, {part: parts[part] for part in sorted(needed)}, StartArguments(name, args.within))
         parts = await settled_parts(call, name)
     lease = 0
     for _ in range(one_off.RUNS_MAX):
         unchanged = commands.modified_at(key_of(APPS, name), fleet.items(APPS)[key_of(APPS, name)].mod)
-        source = fleet.stored_units().guard(parts_of(name, parts, args.service)[0].replace("@.", "@1."))
+        source = fleet.stored_units().guard(parts_of(fleet, name, parts, args.service)[0].replace("@.", "@1."))
         unit, text, notes = await _checked(call, args, parts)
         if not lease and not args.options.is_detached:
             lease = int(call.host.ports.rng.token()[:15], 16) + 1
@@ -68,7 +68,7 @@ async def _checked(call: Call, args: RunArguments, parts: Mapping[str, Part]) ->
     """The name and the file of the unit, and notes for the operator."""
     fleet = call.fleet
     options = args.options
-    part = parts_of(args.name, parts, args.service)[0]
+    part = parts_of(fleet, args.name, parts, args.service)[0]
     if is_timer(part) or not parts[part].has_image:
         raise BadRequest(f"{args.service} is not a container; 'argosy app exec' runs a command beside its processes")
     content = parts[part].content

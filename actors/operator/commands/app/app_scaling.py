@@ -48,7 +48,7 @@ class _Change(NamedTuple):
 async def scale(call: Call, args: ScaleArguments) -> Scaled:
     """Check all services, then scale them, and wait until their replicas run."""
     parts = await settled_parts(call, args.name)
-    named = {part for service in args.replicas for part in parts_of(args.name, parts, service)}
+    named = {part for service in args.replicas for part in parts_of(call.fleet, args.name, parts, service)}
     room = UNITS_MAX - len(stored_units(call.fleet, args.name, parts.keys() - named))
     if not args.replicas or min(args.replicas.values()) < 0 or sum(args.replicas.values()) > room:
         raise BadRequest(f"app_units_max: expected SERVICE=N, with 0 to {room} replicas in all")
@@ -100,7 +100,7 @@ async def _start(call: Call, args: ScaleArguments, wanted: list[str], expected: 
 
 def _checked(call: Call, name: str, parts: Mapping[str, Part], service: str, count: int) -> _Change:
     known = call.fleet.stored_units()
-    part = parts_of(name, parts, service)[0]
+    part = parts_of(call.fleet, name, parts, service)[0]
     if is_timer(part) or not rights.belongs_to(name, part, known):
         raise Failed(f"{service} cannot be scaled: {part} is not a stored service of {name}")
     template = part

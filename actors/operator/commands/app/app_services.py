@@ -53,7 +53,7 @@ async def list_replicas(call: Call, args: ServiceArguments) -> list[Replica]:
     record = find_app(fleet, name)
     parts = contents(fleet, name, record.current).parts | contents(fleet, name, record.releases[-1].number).parts
     found = []
-    for unit in stored_units(fleet, name, parts_of(name, with_extras(fleet, name, parts), args.service)):
+    for unit in stored_units(fleet, name, parts_of(fleet, name, with_extras(fleet, name, parts), args.service)):
         states = fleet.states_of(unit)
         instance = names.parse(unit).instance
         for place, machine in enumerate(sorted(states, key=fleet.machine_name), 1):
@@ -64,15 +64,15 @@ async def list_replicas(call: Call, args: ServiceArguments) -> list[Replica]:
     return sorted(found, key=lambda replica: replica.index)
 
 
-def _chosen(parts: Mapping[str, Part], args: ServicesArguments) -> set[str]:
-    return {part for service in args.services for part in parts_of(args.name, parts, service)} or set(parts)
+def _chosen(fleet: FleetMirror, parts: Mapping[str, Part], args: ServicesArguments) -> set[str]:
+    return {part for service in args.services for part in parts_of(fleet, args.name, parts, service)} or set(parts)
 
 
 async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
     """Stop services and schedules, each before those that it depends on.  Jobs that have ended stay as they are."""
     fleet = call.fleet
     parts = await settled_parts(call, args.name, only_stops=True)
-    chosen = _chosen(parts, args)
+    chosen = _chosen(call.fleet, parts, args)
     deadline = call.actor.now() + args.within
     if args.grace is not None:
         for unit in stored_units(fleet, args.name, (part for part in chosen if parts[part].has_image)):
@@ -105,7 +105,7 @@ async def set_grace_here(call: Call, args: GraceArguments) -> None:
 async def start(call: Call, args: StartArguments) -> list[UnitRow]:
     """Start services and schedules, and the services that they depend on.  Completed jobs do not run again."""
     parts = await settled_parts(call, args.name)
-    chosen = _chosen(parts, args)
+    chosen = _chosen(call.fleet, parts, args)
     chosen |= needed_by(parts, chosen)
     wanted = {part: parts[part] for part in sorted(chosen)}
     await start_parts(call, wanted, args)

@@ -274,6 +274,7 @@ def _releases(name: str, record: AppRecord) -> list[ReleaseRow]:
             hung=one.hung,
             retried=one.retried,
             due_jobs=one.due_jobs,
+            service_names=one.service_names,
         )
         for one in record.releases
     ]
@@ -373,7 +374,7 @@ async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
         seen = unit_states(fleet).seen(name, (unit for unit in chosen if not parts[unit].is_job and not is_timer(unit)))
         return stored.launched([unit for one in seen.values() if not one.is_foreign for unit in one.runs])
 
-    named = {service: started(parts_of(name, parts, service)) for service in args.services}
+    named = {service: started(parts_of(fleet, name, parts, service)) for service in args.services}
     if idle := [service for service, found in named.items() if not found]:
         raise Failed(f"{idle[0]} is a job, or is stopped, so nothing was restarted; see 'argosy app status {name}'")
     units = sorted({unit for found in named.values() for unit in found}) or started(parts)

@@ -15,6 +15,7 @@ from fleet.deploy.health import Run
 from fleet.records import RolloutPhase
 
 from ..._state.app_records import contents, unit_states, with_extras
+from ..._state.app_services import names_of
 from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...verbs.app import AwaitedStart, ServiceRow
@@ -34,6 +35,7 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
     parts = coming.parts | live.parts if newest.failure else coming.parts or live.parts
     parts = with_extras(fleet, name, parts)
     seen = unit_states(fleet).seen(name, parts)
+    names = names_of(fleet, name, parts)
     found = []
     for unit, part in sorted(parts.items()):
         one = seen[unit] if not seen[unit].is_foreign else Seen()
@@ -91,6 +93,7 @@ def service_rows(fleet: FleetMirror, name: str, record: AppRecord) -> list[Servi
                 warning=_warning(one),
                 awaited=_awaited_start(one, part, fleet.wall()) if state in ("starting", "updating") else None,
                 closed_routes=() if fleet.is_outdated else _closed_routes(unit, part, one),
+                service=names.of(unit),
             )
         )
     return found

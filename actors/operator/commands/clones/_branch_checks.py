@@ -11,6 +11,7 @@ from fleet.apps.clones import _preview_routes as preview_routes
 from fleet.apps.clones import isolation
 from fleet.apps.clones.records import PreviewSettings
 from fleet.apps.project import scoped
+from fleet.apps.service_names import name_in_spec
 from fleet.records import SECRETS, key_of
 from fleet.unitfile import parser
 from fleet.unitfile.spec import UnitSpec
@@ -36,7 +37,7 @@ async def check(call: Call, source: str, settings: PreviewSettings, branch: Bran
     services = await _sealing.services_in(call, source, files)
     for choice in stored:
         if choice.kind == Kind.OMISSION:
-            services.pop(preview_routes.service_key(choice.subject), None)
+            services.pop(preview_routes.key_among(choice.subject, services), None)
     _check_routes(stored, services)
     production = await _sealing.live_services(call, source)
     template = preview_routes.template_of(source, settings.route)
@@ -46,7 +47,7 @@ async def check(call: Call, source: str, settings: PreviewSettings, branch: Bran
         raise Failed(str(error)) from None
     for name, spec in services.items():
         if name not in production and (why := isolation.obstacle(spec)):
-            raise Failed(f"the service {name} cannot be sealed: {why}")
+            raise Failed(f"the service {name_in_spec(spec)} cannot be sealed: {why}")
     known = {*branch.secrets, *(secret for spec in production.values() for secret in parser.used_secrets(spec))}
     for secret in sorted({secret for spec in services.values() for secret in parser.used_secrets(spec)} - known):
         short = secret.removeprefix(scoped(source, ""))
@@ -58,7 +59,7 @@ async def check(call: Call, source: str, settings: PreviewSettings, branch: Bran
 
 def _check_routes(stored: list[Choice], services: Mapping[str, UnitSpec]) -> None:
     for choice in stored:
-        if choice.kind == Kind.ROUTE and preview_routes.service_key(choice.service) not in services:
+        if choice.kind == Kind.ROUTE and preview_routes.key_among(choice.service, services) not in services:
             raise Failed(
                 f"the stored route {choice.subject} leads to the service {choice.service}, and this project has none; "
                 f"add '--route SERVICE={choice.subject}' or '--no-route {choice.subject}', as production will need"

@@ -55,12 +55,13 @@ async def plan(call: Call, source: str, name: str, settings: PreviewSettings) ->
             f"warning: {ORDERS_MAX} certificates were ordered for {template.domain} within a week, so the cluster "
             f"signs this one itself, and browsers will warn; see 'argosy app previews {source}'",
         )
+    production = await live_services(call, source)
     try:
-        by_service = preview_routes.derive(Template(template.service, route), await live_services(call, source))
+        by_service = preview_routes.derive(Template(template.service, route), production)
     except ValueError as error:
         raise Failed(f"the route of the previews of {source} no longer fits: {error}") from None
     texts = {service: tuple(map(preview_routes.text_of, own)) for service, own in by_service.items()}
-    return Preview(name, host, template.service, settings.route, texts), notes
+    return Preview(name, host, preview_routes.key_among(template.service, production), settings.route, texts), notes
 
 
 class Certificates:

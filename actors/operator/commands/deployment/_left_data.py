@@ -12,6 +12,7 @@ from fleet.files.layout import writable_owners
 from fleet.scheduling._ties import LooseData
 from fleet.unitfile.spec import UnitSpec
 
+from ..._state.app_services import names_of
 from ...fleet_mirror import FleetMirror
 
 
@@ -33,7 +34,7 @@ def left_behind(
                     continue
                 spec = instance_spec(name, part.content)
                 if _still_uses(kind, spec, fleet.stored_units().spec(unit)) and not qualifies(spec, machine):
-                    service = differences.service_of(application, name)
+                    service = names_of(fleet, application, given).of(name)
                     place = fleet.machine_name(machine)
                     found.append(
                         f"{service} has to leave {place}, where it keeps data in {kind.noun}. First {kind.remedy}"

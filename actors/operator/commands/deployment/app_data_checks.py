@@ -12,7 +12,7 @@ from fleet.unitfile.spec import UnitSpec
 
 from ....pace import Pace
 from ..._state.app_records import catch_up, contents
-from ..._state.app_services import service_of
+from ..._state.app_services import name_of_service
 from ...call import Call
 from ...verbs.app import DataCheck, DeployArguments
 from ...verbs.image import Declared, VolumesArguments
@@ -33,7 +33,7 @@ async def check_data(call: Call, args: DeployArguments) -> DataCheck:
     refusals = list[str]()
     warnings = list[str]()
     for before, after in _successions(live, await _services(call, release)):
-        service = service_of(args.name, before.name.full)
+        service = name_of_service(call.fleet, before)
         old = await _examine(call, before, before, may_pull=False)
         database = Database(before, old.paths, old.data_format, old.c_library)
         if not database.is_recognized:

@@ -13,6 +13,7 @@ from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePlan, Part
 from fleet.apps.release_edits import needs_rollout
 from fleet.apps.replicas import instance_spec
+from fleet.apps.service_names import ServiceNames, stem_of
 from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
 from fleet.container._start_checks import names_ports, served_by
@@ -40,6 +41,7 @@ from ..._changes.admission import admit
 from ..._changes.edits import CheckedFiles, parse_related, refuse_cycles, refuse_other_names
 from ..._start_order import Replacement, StartOrder, choose
 from ..._state.app_records import contents, remembered_of, unit_states, with_extras
+from ..._state.app_services import recorded_names
 from ..._state.path_volumes import converted_paths
 from ..._state.registry_answers import platforms_of
 from ..._state.route_claims import Reservation, reserve
@@ -66,6 +68,7 @@ class Draft:
     new: Contents
     seen: Mapping[str, Seen]
     changes: dict[str, Change]
+    names: ServiceNames  # of its services and of the live ones
     reservation: Reservation | None = None
     waits: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: by part that gets a new file: the ids of the machines that could take it; see ``_QUALIFIED_MAX``
@@ -125,6 +128,13 @@ def _is_deploying(record: AppRecord | None) -> bool:
     return record is not None and record.deployment is not None and not record.releases[-1].failure
 
 
+def _service_names(fleet: FleetMirror, name: str, old: Contents, new: Contents, search: Search | None) -> ServiceNames:
+    """Return the names of the services of both releases. Those that the client has read overrule the history."""
+    services = search.services if search is not None else {}
+    written = {stem_of(name, unit): service for service, unit in services.items()}
+    return ServiceNames(name, old.by_name() | new.by_name(), recorded_names(fleet, name) | written)
+
+
 async def draft_release(
     call: Call,
     name: str,
@@ -157,8 +167,9 @@ async def draft_release(
     if record is not None and _is_deploying(record) and contents(fleet, name, record.releases[-1].number) == new:
         part_of |= {Kind.DEPLOYMENT, Kind.DATA_ROLLBACK}  # the caller only follows the release in progress
     admit(call, Request(Kind.DEPLOYMENT, (name,), units=tuple(new.parts), part_of=part_of))
+    service_names = _service_names(fleet, name, old, new, search)
     if record is not None and _is_deploying(record):
-        return Draft(name, record, revision, new, seen, record.releases[-1].changes)
+        return Draft(name, record, revision, new, seen, record.releases[-1].changes, service_names)
     _refuse_taken(fleet, name, record, new, seen)
     changes = kept_parts.without(kept, old, changes | _changes_by_hand(new, old, changes))
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
@@ -201,6 +212,7 @@ async def draft_release(
         new=new,
         seen=seen,
         changes=changes,
+        names=service_names,
         reservation=reservation,
         waits=waits,
         machines=machines,

@@ -86,7 +86,7 @@ async def plan_of(
     notes = [*(f"note: {note}" for note in data.notes), *(f"warning: {warning}" for warning in data.warnings)]
     notes += _about_due_jobs(draft)
     for unit, sentence in closing_keys(call, files).items():
-        notes.append(f"note: {differences.service_of(draft.name, unit)} {sentence}")
+        notes.append(f"note: {draft.names.of(unit)} {sentence}")
     if draft.maintenance is not None:
         stopped = ", ".join(draft.maintenance.stops[:10]) or "no service, because none depends on a job that runs"
         notes.append(f"note: after the pulls, the release opens a maintenance window, and stops {stopped}")
@@ -138,15 +138,15 @@ def _about_due_jobs(draft: Draft) -> Iterator[str]:
     for job, due in draft.due.items():
         units = draft.new.parts[job].units
         if job in draft.setup_jobs:
-            yield _setup_jobs.about_run(draft.name, job, due)
+            yield _setup_jobs.about_run(draft.names, job, due)
         elif draft.is_proven and not due.keepers:
-            yield _setup_jobs.about_omission(draft.name, job, due, units, "a rollback or a conversion runs no job")
+            yield _setup_jobs.about_omission(draft.names, job, due, units, "a rollback or a conversion runs no job")
         elif not due.keepers and not draft.new.parts[job].is_job:
             if _runs_too_early(draft, job, due):
                 why = "it is not declared as a job, as with 'deploy: {mode: replicated-job}' or Type=oneshot"
-                yield _setup_jobs.about_omission(draft.name, job, due, units, why)
+                yield _setup_jobs.about_omission(draft.names, job, due, units, why)
         elif not draft.is_proven and _runs_too_early(draft, job, due):
-            yield _setup_jobs.about_omission(draft.name, job, due, units)
+            yield _setup_jobs.about_omission(draft.names, job, due, units)
 
 
 def _runs_too_early(draft: Draft, job: str, due: _setup_jobs.Due) -> bool:
@@ -158,7 +158,7 @@ def _about_order(draft: Draft, is_compose: bool) -> Iterator[str]:
     """Yield a note for each changed service that visitors need, unless it gets surge instances."""
     order = draft.order
     for name in sorted((*order.starts_first, *order.obstacles)):
-        service = differences.service_of(draft.name, name)
+        service = draft.names.of(name)
         spec = instance_spec(name, draft.new.parts[name].content)
         if name in order.starts_first:
             yield _order_notes.about_starting_first(service, spec, is_compose)
@@ -198,13 +198,10 @@ async def with_summary(
     if reading is None and search is None and draft.record is not None:  # The files come from an earlier release.
         reading = draft.record.reading_of(draft.record.current)
     is_compose = reading is not None and reading.kind != "units"
-    stems = search.services if search is not None else {}
-    written = {differences.service_of(draft.name, stem): service for service, stem in stems.items()}
     pace = Pace(call.actor)
     summary = []
     for row in (row for row in plan.rows if row.unit in draft.changes):
-        change = await _change_of(call, draft, private, row, is_compose, is_rollback)
-        summary.append(replace(change, service=written.get(change.service, change.service)))
+        summary.append(await _change_of(call, draft, private, row, is_compose, is_rollback))
         if row.change == Change.UPDATE:
             await pace.spend(2 * len(draft.new.parts[row.unit].content))
     notes = [*plan.notes, *_about_order(draft, is_compose)]
@@ -214,11 +211,17 @@ async def with_summary(
     return replace(plan, summary=summary, notes=notes, known_notes=known_notes, facts=facts_of(draft.new.texts()))
 
 
+def _label(draft: Draft, unit: str) -> str:
+    """Return the name of a unit's service. Its schedule has a row of its own."""
+    service = draft.names.of(unit)
+    return f"{service}.timer" if unit.endswith(".timer") else service
+
+
 async def _change_of(
     call: Call, draft: Draft, private: PrivateChanges, row: PlanRow, is_compose: bool, is_rollback: bool
 ) -> ServiceChange:
     """Describe what a release does with the file in one row of its plan."""
-    service = differences.service_of(draft.name, row.unit)
+    service = _label(draft, row.unit)
     part = draft.new.parts.get(row.unit)
     stored = call.fleet.unit(row.unit)
     other = differences.other_form(row.unit) if is_compose else ""
@@ -236,7 +239,7 @@ async def _change_of(
     changes_routes = False
     if row.change == Change.UPDATE:
         old, new = await private.versions((row.unit, stored.content), (row.unit, part.content), is_compose)
-        details += differences.describe(draft.name, old, new)
+        details += differences.describe(draft.names, old, new)
         details += partitions.changes(row.unit, stored.content, part.content)
         changes_routes = old.routes != new.routes
     replicas = draft.seen[row.unit].replicas
@@ -256,7 +259,7 @@ async def _change_of_form(call: Call, draft: Draft, private: PrivateChanges, uni
     old, new = await private.versions((previous, (stored or part).content), (unit, part.content), is_compose=True)
     details = [f"deploy.replicas {'removed' if part.replicas is None else 'added'}"]
     details += differences.written_changes(old, new)
-    return ServiceChange(differences.service_of(draft.name, unit), details, old.routes != new.routes)
+    return ServiceChange(draft.names.of(unit), details, old.routes != new.routes)
 
 
 async def _known_notes(call: Call, draft: Draft) -> list[str]:

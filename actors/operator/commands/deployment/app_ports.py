@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 
 from brain.store import Store
-from fleet.apps import choices
+from fleet.apps import choices, database_ports
 from fleet.apps.records import Change, Contents, Part
+from fleet.apps.service_names import ServiceNames
 from fleet.images import names as image_names
 from fleet.ingress.records import CONFIG, ROUTES, IngressConfig
 from fleet.ingress.settings import is_selected
@@ -50,7 +51,7 @@ async def refuse_collisions(call: Call, draft: Draft) -> None:
             if port := _taken_everywhere(call, config, wanted, machines, forwarded):
                 raise Failed(
                     f"{name}: the ingress has port {port} on every machine that could run it; "
-                    f"{_remedy(specs[name], port)}. Nothing was changed"
+                    f"{_remedy(draft.names, specs[name], port)}. Nothing was changed"
                 )
     await _refuse_published(call, draft.name, set(filter(None, map(tcp_port, added))))
 
@@ -113,10 +114,8 @@ def _taken_everywhere(
     return max(taken, key=lambda port: (port.number in _HTTP_PORTS, port.number), default=None)
 
 
-def _remedy(spec: UnitSpec, port: HostPort) -> str:
-    service = spec.name.prefix.removeprefix(f"{spec.application}-")
-    if spec.container is not None and spec.container.is_pod:
-        service = service.removesuffix("-pod")
+def _remedy(names: ServiceNames, spec: UnitSpec, port: HostPort) -> str:
+    service = names.of_stem(database_ports.service_of(spec))
     if port.number not in _HTTP_PORTS:
         return (
             f"the route tcp:{port} uses it. Publish another port; or, if that route is this application's, remove it "

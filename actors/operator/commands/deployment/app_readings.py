@@ -12,6 +12,7 @@ from kernel.errors import Failed
 
 from ....pace import Pace
 from ..._state.app_records import catch_up, contents
+from ..._state.app_services import recorded_names
 from ...call import Call
 from ...verbs.app import AppArguments, DeployedArguments
 
@@ -34,5 +35,11 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     # The options of a clone's release would deploy its source.
     invocation = None if key_of(CLONES, args.name) in call.fleet.items(CLONES) else record.invocation
     return Deployed(
-        texts, record.reading_of(record.current), has_checkout, is_restricted, call.keeps_rights, invocation
+        texts,
+        record.reading_of(record.current),
+        has_checkout,
+        is_restricted,
+        call.keeps_rights,
+        invocation,
+        recorded_names(call.fleet, args.name),
     )

@@ -13,7 +13,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from brain import commands
-from fleet.apps import differences, maintenance, parts, relapses, release_history, wording
+from fleet.apps import maintenance, parts, relapses, release_history, wording
 from fleet.apps import volume_conversions as conversions
 from fleet.apps._predecessors import OVERRIDE
 from fleet.apps.clones.records import CLONES, CloneRecord
@@ -40,6 +40,7 @@ from fleet.apps.records import (
 from fleet.apps.rehearsals.records import REHEARSALS, Purpose, Run
 from fleet.apps.remembered import REMEMBERED, Remembered, at_first_attempt
 from fleet.apps.restore_record import RestoreRecord
+from fleet.apps.service_names import recorded_in
 from fleet.causes import Cause
 from fleet.conflicts import Kind, Request
 from fleet.ingress.claims import claims_of
@@ -478,10 +479,12 @@ def _history_entry(call: Call, draft: Draft, order: _Order) -> Release:
 
 
 def _with_words(entry: Release, draft: Draft, answer: AppPlan) -> Release:
-    """Return a new release's entry with the summary of its plan."""
+    """Return a new release's entry with the summary of its plan, and the names of its services."""
     changes = [(change.service, change.details) for change in answer.summary or ()]
-    stems = [differences.service_of(draft.name, row.unit) for row in answer.rows if row.unit in draft.changes]
-    return wording.with_summary(entry, changes, stems)
+    names = draft.names.to_record(draft.changes, recorded_in(draft.record))
+    if draft.record is not None and (restored := draft.record.find_release(entry.restores)):
+        names |= restored.service_names
+    return replace(wording.with_summary(entry, changes), service_names=names)
 
 
 def _with_origin(
@@ -613,21 +616,30 @@ async def _force(call: Call, name: str, number: int) -> None:
 
 async def _confirm_live(call: Call, draft: Draft, ends_remembering: bool) -> None:
     """End what has waited for a deployment, although this one needs no release."""
-    await _give_up(call, draft)
+    await _amend_history(call, draft)
     if ends_remembering and not draft.changes:
         forget = commands.delete(key_of(REMEMBERED, draft.name))
         await call.transaction([unchanged(call.fleet, APPS, draft.name)], [forget])
 
 
-async def _give_up(call: Call, draft: Draft) -> None:
-    """Mark the newest release as given up if it has failed, so that it is no longer reported as a problem.
+async def _amend_history(call: Call, draft: Draft) -> None:
+    """Note what it shows that somebody deploys the live release again.
 
-    This is called when somebody deploys the live release again, which shows that they no longer want the failed one.
+    They no longer want a release that has failed, so that is no longer reported as a problem. And a name that no unit
+    file has may be new to the cluster.
     """
     record = draft.record
-    key = key_of(APPS, draft.name)
-    if record is not None and record.deployment is None:
-        *earlier, newest = record.releases
-        if newest.failure and not newest.is_given_up:
-            changed = replace(record, releases=(*earlier, replace(newest, is_given_up=True)))
-            await call.transaction([commands.modified_at(key, draft.revision)], [commands.put(key, changed.dump())])
+    if record is None or record.deployment is not None:
+        return
+    recorded = recorded_in(record)
+    learned = {stem: name for stem, name in draft.names.to_record((), recorded).items() if recorded.get(stem) != name}
+    releases = [
+        replace(release, service_names=release.service_names | learned) if release.number == record.current else release
+        for release in record.releases
+    ]
+    if releases[-1].failure:
+        releases[-1] = replace(releases[-1], is_given_up=True)
+    changed = replace(record, releases=tuple(releases))
+    if changed != record:
+        key = key_of(APPS, draft.name)
+        await call.transaction([commands.modified_at(key, draft.revision)], [commands.put(key, changed.dump())])

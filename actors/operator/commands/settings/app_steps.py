@@ -19,6 +19,7 @@ from fleet.volumes import host_paths
 from kernel.errors import BadRequest, Failed
 
 from ..._state.app_records import contents, find_app
+from ..._state.app_services import names_of
 from ...verbs import _app_preview as preview_verbs
 from ...verbs import app as app_verbs
 from ...verbs import app_rehearsal as rehearsal_verbs
@@ -211,9 +212,10 @@ class AppPlanner:
             raise BadRequest("every is required")
         args = rehearsal_verbs.ScheduleArguments(self._name, every)
         if wanted.tests is not None:
-            probes = app_rehearsals.checked_tests(self._name, tuple(map(_probe, wanted.tests)), self._parts())
+            names = names_of(self._fleet, self._name)
+            probes = app_rehearsals.checked_tests(names, tuple(map(_probe, wanted.tests)))
             args = replace(args, tests=probes)
-            wanted = replace(wanted, tests=tests_of(probes))
+            wanted = replace(wanted, tests=tests_of(names, probes))
         if isinstance(wanted, model.UpdateSettings):
             args = replace(args, min_age=wanted.min_age, compares=wanted.compare, maintenance=wanted.maintenance)
         if changes := differences(current, wanted):

@@ -12,6 +12,7 @@ from fleet.apps.data_jobs import WHOLE_CLUSTER
 from fleet.apps.project import scoped
 from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, Phase, release_key
 from fleet.apps.rehearsals.records import REHEARSALS, Probe, Purpose, Rehearsals
+from fleet.apps.service_names import ServiceNames, recorded_in
 from fleet.backups import policy as backup_policy
 from fleet.backups import tasks
 from fleet.backups.timers import calendar_of
@@ -223,7 +224,9 @@ class StoredSettings:
         record = self._find(AppRecord, key_of(APPS, name))
         if record is None or not record.current or (record.deployment and record.deployment.phase is Phase.REMOVING):
             return None
-        texts = (self._find(Contents, release_key(name, record.current)) or Contents()).texts()
+        live = self._find(Contents, release_key(name, record.current)) or Contents()
+        texts = live.texts()
+        names = ServiceNames(name, live.by_name(), recorded_in(record))
         # A suspended route is not in effect, and another application may have its name.
         suspended = {choice for choice in choices.suspended(texts) if choice.kind == choices.Kind.ROUTE}
         chosen = [choice for choice in choices.read(texts) if choice not in suspended]
@@ -244,10 +247,10 @@ class StoredSettings:
             found = replace(found, previews=model.PreviewSettings(**asdict(previews)))
         schedules = (self._find(Rehearsals, key_of(REHEARSALS, name)) or Rehearsals()).schedules
         if drill := schedules.get(Purpose.DRILL):
-            found = replace(found, verify=model.DrillSettings(drill.every, tests_of(drill.tests)))
+            found = replace(found, verify=model.DrillSettings(drill.every, tests_of(names, drill.tests)))
         if update := schedules.get(Purpose.UPDATE):
             options = update.min_age, update.compares, update.maintenance
-            found = replace(found, updates=model.UpdateSettings(update.every, tests_of(update.tests), *options))
+            found = replace(found, updates=model.UpdateSettings(update.every, tests_of(names, update.tests), *options))
         return found
 
     def _volumes_of(self, application: str) -> dict[str, model.VolumeSettings]:
@@ -284,10 +287,10 @@ class StoredSettings:
         )
 
 
-def tests_of(probes: tuple[Probe, ...]) -> tuple[model.CheckSettings, ...]:
+def tests_of(names: ServiceNames, probes: tuple[Probe, ...]) -> tuple[model.CheckSettings, ...]:
     """Return the tests of a schedule as people have written them."""
     return tuple(
-        model.CheckSettings(probe.service, probe.argv[-1] if probe.argv[:-1] == SHELL else probe.argv)
+        model.CheckSettings(names.of_stem(probe.service), probe.argv[-1] if probe.argv[:-1] == SHELL else probe.argv)
         for probe in probes
     )
 

@@ -159,7 +159,7 @@ async def _selected(call: Call, args: OutagesArguments) -> set[str]:
         selected.update(await stranded(call, fleet.find_machine(args.machine)))
     if args.app:
         parts = with_extras(fleet, args.app, contents(fleet, args.app, find_app(fleet, args.app).current).parts)
-        named = [part for service in set(args.services) for part in parts_of(args.app, parts, service)]
+        named = [part for service in set(args.services) for part in parts_of(fleet, args.app, parts, service)]
         selected.update(named or parts)
     return selected
 

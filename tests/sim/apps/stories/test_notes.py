@@ -149,7 +149,7 @@ def test_a_folder_that_is_imported_again_is_news(tmp_path):
 def test_a_pipe_is_told_about_a_slow_step(desk):
     desk.run("app deploy .")
     desk.edit("monitor: 2s", "monitor: 14s")
-    assert ".service: updating" in desk.run("app deploy .")
+    assert "web: updating" in desk.run("app deploy .")
 
 
 def test_the_replies_of_0_6_are_accepted(desk, monkeypatch):
