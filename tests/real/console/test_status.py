@@ -117,9 +117,10 @@ def test_the_status_page_does_not_name_a_site_that_fails(cluster: Cluster, brows
         wait_until("the route's trouble", is_named, look_s=0.3)
         with open_tab(browser, public) as tab:
             main = tab.page.locator("main")
-            for view in ("", "apps", "apps/wages"):
+            for view, title in (("", "Overview"), ("apps", "Applications"), ("apps/wages", "wages")):
                 get(ports(cluster)[0], "payroll.localhost/")
                 tab.page.goto(f"{public}#/{view}")
+                expect(main.get_by_role("heading", level=1)).to_have_text(title)
                 expect(main).to_contain_text("degraded")
                 assert "payroll" not in tab.page.content()
             expect(main).to_contain_text("Routing problem")

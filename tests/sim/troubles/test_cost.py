@@ -39,6 +39,7 @@ TURNS = [
 ]
 QUESTIONS = {
     "doctor": {},
+    "doctor.recheck": {"finding": "stopped"},
     "troubles": {},
     "app.list": {},
     "app.status": {"name": "app0", "findings": True},
