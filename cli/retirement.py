@@ -9,16 +9,18 @@ from contextlib import contextmanager
 import click
 import msgspec
 
+from actors.operator.seen import Seen, picked
 from actors.operator.verb import Query
 from actors.operator.verbs import retirement as verbs
 from actors.operator.verbs.retirement import Lookup, Progress, RetireArguments
-from fleet.retirement.records import Blocker, Phase, Plan
+from fleet.retirement.records import Blocker, Phase, Plan, VolumeMove
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
 from kernel.host_port import host_of, is_loopback
 
 from .apps import sites
 from .apps._interruptions import stated
+from .confirmation import confirm
 from .following import Advice, Follower, Pulse, deadline_of
 from .output.show import Answer, amount
 from .session import FAILED, USAGE, ClientSession, die
@@ -95,9 +97,16 @@ def _steps(plan: Plan) -> Iterator[str]:
 def begin(session: ClientSession, arguments: RetireArguments, plan: Plan, yes: bool) -> Progress:
     """Show the plan, ask a person at a terminal, and begin the retirement."""
     click.echo("\n".join(describe(plan)), err=True)
-    if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-        die("nothing was changed", FAILED)
+    if not yes and sys.stdin.isatty():
+        facts = picked(plan, "machine", "units", "floating", "storage_members", "votes", "updates")
+        facts["moves"] = [picked(move, "volumes", "stopped") | _target_of(move) for move in plan.moves]
+        confirm(session, verbs.RETIRE.name, Seen.of(verbs.PLAN.of(arguments), facts), "nothing was changed")
     return session.fetch(verbs.RETIRE.query_of(arguments))
+
+
+def _target_of(move: VolumeMove) -> dict[str, object]:
+    """Return the target of a move as far as the plan shows it."""
+    return picked(move, "is_automatic" if move.is_automatic else "target")
 
 
 def follow(session: ClientSession, progress: Progress) -> Progress:

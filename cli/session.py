@@ -26,6 +26,7 @@ from .output.terminal import terminal_of
 
 if TYPE_CHECKING:  # its HTTP client is slow to import
     from actors.operator.first_versions import MachineVersion
+    from actors.operator.seen import Seen
     from actors.operator.verb import Query
     from transport.local import LocalClient
 
@@ -166,6 +167,8 @@ class ClientSession:
     checks_version: bool = True
     _is_local_checked: bool = False
     _has_answer: bool = False
+    #: By verb, what a person has agreed to for its next command; see ``cli/confirmation.py``.
+    agreed: dict[str, Seen] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if _is_context_name(self.context) and os.path.isfile(stored := _stored_context(self.context)):
@@ -276,7 +279,17 @@ class ClientSession:
     def call(self, command: Command, timeout: float | None = None) -> Any:
         """Execute a command that a verb of ``actors.operator.verbs`` made; on an error, print it and exit."""
         self.check(command)
+        if command.verb in self.agreed:
+            command = self._as_agreed(command, timeout)
         return self.ask(command.verb, timeout, **command.args)
+
+    def _as_agreed(self, command: Command, timeout: float | None) -> Command:
+        from actors.operator.seen import confirmed
+
+        try:
+            return confirmed(command, [self.agreed.pop(command.verb)], lambda view: self.call(view, timeout))
+        except Failed as error:
+            die(str(error), FAILED)
 
     def post(self, command: Command, window: int) -> None:
         """Like :meth:`call`, but up to ``window`` commands are under way at once, and their answers are dropped.
@@ -435,7 +448,8 @@ def _send(client: Client | LocalClient, command: Command, seconds: float) -> obj
     """Send a command.  The timeout leaves out the time in which its host lists a repository, or awaits starts."""
     if command.args.get("awaits_starts"):  # The host ends a wait without progress, so it only has to be alive.
         return client.ask(command, seconds, inquiry=Inquiry(Command("version", {}), lambda answer: True))
-    if command.verb not in _LISTING_VERBS:
+    verbs = {command.verb, *(view["verb"] for view in command.args.get("seen", ()))}
+    if verbs.isdisjoint(_LISTING_VERBS):
         return client.ask(command, seconds)
     from .output.listing_progress import watching
 

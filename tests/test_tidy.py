@@ -46,7 +46,7 @@ FLOORS = """
 """.split()
 #: The same for ``actors/operator/``.  The floors, which docs/internals/architecture.md explains, are set apart.
 OPERATOR_FLOORS = """
-    protocol first_versions unknown_arguments access refusals audit fleet_mirror clone_guard call hold
+    protocol first_versions seen unknown_arguments access refusals audit fleet_mirror clone_guard call hold
 
     fleet_view locations conditions deploying reboot_deadlines _marked_units route_index secret_users service_counts
     named_identity misplaced _accepted_advice _start_order _state completion unit_index

@@ -192,7 +192,7 @@ def about(command: Command) -> str:
         value = (options if key in _OPTIONS else command.args).get(key)
         if isinstance(value, list | tuple):
             value = ", ".join(str(one.get("name", "")) if isinstance(one, dict) else str(one) for one in value)
-        if isinstance(value, str | int) and value not in ("", False):
+        if isinstance(value, str | int) and value != "" and value is not False and (value != 0 or key == "count"):
             words.append(f"{key} {value}")
     if command.verb == "app.scale":
         words += [f"{service}={count}" for service, count in (command.args.get("replicas") or {}).items()]

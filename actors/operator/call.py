@@ -109,6 +109,8 @@ class Call:
         self.logged = logged  # None: the command is not logged, or is a part of one that is
         self._authorize = authorize  # without it, only administrators and hosts change the store
         self._reads_deadline = -math.inf
+        #: It is awaited before each attempt at the command's first change, and may refuse that.
+        self.before_change: Callable[[], Awaitable[None]] | None = None
 
     @property
     def keeps_rights(self) -> bool:
@@ -207,17 +209,25 @@ class Call:
 
         Handlers change the store only through this method, which authorizes what they write.
         """
-        if self.keeps_rights:
-            if self._authorize is None:
-                raise Forbidden("only administrators can change the store")
-            command = await self._authorize(self, commands.Command(command))
-        command = await guard(self.fleet, Pace(self.actor), commands.Command(command))
+        command = await self.authorized(commands.Command(command))
+        if self.before_change is not None:
+            await self.before_change()
         logged = self.logged if self.logged is not None and not self.logged.is_stored else None
         joined = logged.joined(command) if logged is not None else None
         result = await self.ask(self.actor.raft_ref, Propose(joined or command))
         if logged is not None and joined is not None:
             logged.is_stored = result["succeeded"]
+        if commands.name_of(command) != commands.TXN or result["succeeded"]:
+            self.before_change = None
         return result
+
+    async def authorized(self, command: commands.Command) -> commands.Command:
+        """Return a store command as this caller may propose it; raises :class:`Forbidden`."""
+        if self.keeps_rights:
+            if self._authorize is None:
+                raise Forbidden("only administrators can change the store")
+            command = await self._authorize(self, command)
+        return await guard(self.fleet, Pace(self.actor), command)
 
     async def transaction(self, guards: Sequence[Compare], steps: Sequence[Operation]) -> int:
         """Commit all steps if all guards hold: the revision, or 0 if one does not."""

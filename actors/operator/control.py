@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from inspect import isawaitable
 from typing import Any
 
@@ -30,13 +30,14 @@ from . import access, rights
 from ._output_rights import may_read_output
 from .access import EtcdRequest, FromToken, FromUser, OnBehalf, Principal
 from .arguments import Arguments
-from .audit import AuditLog
-from .call import Authority, Call, Definition, HostInfo, plain
+from .audit import AuditLog, Logged
+from .call import Authority, Call, Definition, HostInfo, Right, plain
 from .clone_guard import with_clones
 from .command import Command
 from .commands.app.service_index import ServiceIndex
 from .fleet_mirror import MIRRORED, FleetMirror
 from .hold import HELD_VERBS, refuse_while_held
+from .seen import SEEN, Seen, split
 from .unknown_arguments import refuse_unknown
 from .verb import unknown_verb
 from .verbs import blob
@@ -105,6 +106,8 @@ class Control(StoreClient):
         if message.client.startswith("guest"):
             if command.verb not in GUESTS_VERBS:
                 raise BadRequest(f"a client without a certificate may join, not {command.verb!r}")
+            if SEEN in command.args:  # Nobody has checked its token yet.
+                raise BadRequest(f"a client without a certificate cannot send {SEEN}")
             return await self._execute(access.of_guest(message.identity, command), command)
         identity = message.identity
         is_secure = self.host.authority is not None
@@ -197,6 +200,7 @@ class Control(StoreClient):
 
     async def _check_and_run(self, who: Principal, command: Command) -> Any:
         """Check the caller's role, execute the command, and log it if it changes something."""
+        command, seen = split(command)
         definition, arguments = self._read(command)
         await self._wait_for_mirrors(command)
         right = definition.required(arguments)
@@ -208,15 +212,32 @@ class Control(StoreClient):
         if command.verb in HELD_VERBS:
             await refuse_while_held(Call(self, self.host, self.fleet))
         if not definition.logs(arguments) or self._audit.covers(who, command, self.fleet.wall()):
-            return await self._run(Call(self, self.host, self.fleet, who, None, authorize), definition, arguments)
+            return await self._run(await self._call_of(who, None, seen), definition, arguments)
         logged = self._audit.begin(who, command, self._name(), self.fleet.wall())
         try:
-            answer = await self._run(Call(self, self.host, self.fleet, who, logged, authorize), definition, arguments)
+            answer = await self._run(await self._call_of(who, logged, seen), definition, arguments)
         except Exception as error:
             self._audit.refused(logged, error)
             raise
         self._audit.succeeded(who, command, self.fleet.wall())
         return answer
+
+    async def _call_of(self, who: Principal, logged: Logged | None, seen: list[Seen]) -> Call:
+        """Return the context of a client's command, or raise ``Failed`` if what its user has seen has changed."""
+        call = Call(self, self.host, self.fleet, who, logged, authorize)
+        if seen:
+            await self._require_unchanged(who, seen)
+            # A transaction guards what its handler has read, so a comparison between the two leaves no gap.
+            # Only the views of administrators may ask a repository or a provider, which is too slow to repeat.
+            quick = [one for one in seen if self._commands[one.verb].right in (Right.LOOK, Right.READ)]
+            call.before_change = partial(self._require_unchanged, who, quick)
+        return call
+
+    async def _require_unchanged(self, who: Principal, seen: list[Seen]) -> None:
+        await Call(self, self.host, self.fleet).read(lambda store: None)
+        await self.events_taken()  # The views answer from the mirrors.
+        for one in seen:
+            one.require(await self._execute(who, one.view))
 
     @handles(Command)
     async def _on_command(self, command: Command) -> Any:

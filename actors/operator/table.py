@@ -74,6 +74,7 @@ from .commands.machine import (
     stalls,
 )
 from .commands.monitoring import (
+    action_plans,
     actors,
     app_findings,
     doctor,
@@ -127,6 +128,7 @@ from .verbs import _app_preview as preview_verbs
 from .verbs import _app_project as project_verbs
 from .verbs import _interruptions as interruption_verbs
 from .verbs import access as access_verbs
+from .verbs import action as action_verbs
 from .verbs import (
     actor,
     app_clone,
@@ -186,6 +188,10 @@ def _define[A: Arguments](
 
 def _whoami(call: Call, args: access_verbs.WhoamiArguments) -> access_verbs.Caller:
     return permissions.whoami(COMMANDS, call, args)
+
+
+async def _plan_action(call: Call, args: action_verbs.PlanArguments) -> action_verbs.ActionPlan:
+    return await action_plans.plan(COMMANDS, call, args)
 
 
 async def _check(call: Call, args: access_verbs.CheckArguments) -> list[str]:
@@ -504,6 +510,7 @@ _ROWS = (
     _define(access_verbs.LOG, ADMINISTER, access.show_log, is_logged=False),
     _define(access_verbs.WHOAMI, LOOK, _whoami),
     _define(access_verbs.CHECK, LOOK, _check),
+    _define(action_verbs.PLAN, LOOK, _plan_action),
     _define(secret.SET, ADMINISTER, secrets.put),
     _define(secret.DELETE, ADMINISTER, secrets.delete),
     _define(secret.USERS, ADMINISTER, secrets.list_users, is_logged=False),

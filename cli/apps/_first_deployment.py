@@ -10,15 +10,17 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from actors.operator.verbs._app_project import Relative
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs._app_project import FIND, Relative
 from fleet.apps.clones._preview_routes import service_of
 from fleet.apps.project import Note, Project
 from fleet.wording import first_of
 
+from ..confirmation import confirm
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
 from ..units.origins import earlier_places
-from ._own_project import agrees, can_ask, look_up
+from ._own_project import can_ask, look_up
 from .data import checkout_of
 from .folder import Units
 
@@ -53,8 +55,10 @@ def check(session: ClientSession, project: Project, units: Units, is_named: bool
         if any(map(_is_at_stake, _without_strangers(project, units, others))):
             die("nothing was deployed; a script must choose with --name", FAILED)
         return [Note("", fact, is_warning=True)]
-    if not agrees(f"Deploy {name} as a separate application?"):
-        die("nothing was deployed", FAILED)
+    from actors.operator.seen import Seen, picked  # Most deployments ask nothing.
+
+    seen = Seen.of(FIND(name), picked(found, "exists", "lacks_release"))
+    confirm(session, app_verbs.DEPLOY.name, seen, "nothing was deployed", f"Deploy {name} as a separate application?")
     return []
 
 

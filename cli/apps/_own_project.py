@@ -14,6 +14,7 @@ from actors.operator.verbs._app_project import FIND, Found, Relative
 from fleet.apps.records import Checkout
 from fleet.cluster._name import ANY_CLUSTER
 
+from ..confirmation import agrees
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
 from . import _cluster_name
@@ -132,11 +133,6 @@ class OwnProject:
 def can_ask() -> bool:
     """Return whether a person sees a question and can answer it. CI jobs often have a terminal only for output."""
     return show.is_for_person() and sys.stdin is not None and sys.stdin.isatty()
-
-
-def agrees(question: str) -> bool:
-    """Ask a question whose default answer is no."""
-    return click.confirm(show.cell(question), err=True)
 
 
 def find_project(session: ClientSession, first: str | None, takes: str, for_preview: bool = False) -> OwnProject | None:

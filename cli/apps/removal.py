@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import click
 
+from actors.operator.seen import Seen, picked
+from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import app_backup
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import volume as volume_verbs
@@ -13,9 +15,10 @@ from kernel.errors import Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from .. import confirmation
 from ..following import INTERRUPTED
 from ..output import show
-from ..output.countdown import COUNTDOWN_S, wait_for_cancel
+from ..output.countdown import COUNTDOWN_S
 from ..session import ClientSession, die, warn
 
 __all__ = ["COUNTDOWN_S", "count_down"]
@@ -26,10 +29,8 @@ _REPOSITORY_S = 15.0
 
 def count_down(session: ClientSession, name: str) -> None:
     """Name the cluster, the volumes and their last backup, and exit if the user presses Ctrl-C in time."""
-    rows = session.fetch(volume_verbs.LIST.query())
-    volumes = sorted(
-        {row.volume for row in rows if row.volume.startswith(scoped(name, "")) and row.state != volume_verbs.LEFT}
-    )
+    rows = [row for row in session.fetch(volume_verbs.LIST.query()) if row.volume.startswith(scoped(name, ""))]
+    volumes = sorted({row.volume for row in rows if row.state != volume_verbs.LEFT})
     if not volumes:
         return
     members = session.fetch(cluster_verbs.STATUS.query()).members
@@ -41,7 +42,8 @@ def count_down(session: ClientSession, name: str) -> None:
     except KeyboardInterrupt:
         click.echo(err=True)
         die("nothing was removed", INTERRUPTED)
-    wait_for_cancel("deleting", "nothing was removed")
+    seen = Seen.of(volume_verbs.LIST(), [picked(row, "volume") for row in rows], volume=scoped(name, "") + "*")
+    confirmation.count_down(session, app_verbs.REMOVE.name, seen, "deleting", "nothing was removed")
 
 
 def _last_backups(session: ClientSession, name: str, volumes: list[str]) -> dict[str, str]:

@@ -5,16 +5,17 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-import click
 import msgspec
 from msgspec.structs import replace
 
+from actors.operator.seen import Seen
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from fleet.storage.snapshots import KEPT_S
 
+from ..confirmation import confirm
 from ..output import show
-from ..session import FAILED, ClientSession, die, warn
+from ..session import ClientSession, warn
 
 #: Seconds in which a host opens a repository, and checks each volume.
 ANSWER_S = 300.0
@@ -24,7 +25,8 @@ def begin_data_rollback(
     session: ClientSession, request: DataRollbackArguments, yes: bool
 ) -> tuple[AppPlan, DataRollback]:
     """Say what a rollback with data undoes, and begin exactly that one.  Return its release and its data."""
-    found = session.fetch(app_verbs.PLAN_DATA_ROLLBACK.query_of(request), ANSWER_S)
+    view = app_verbs.PLAN_DATA_ROLLBACK.query_of(request)
+    found = session.fetch(view, ANSWER_S)
     name = request.name
     source = f"backup {found.backup[:8]}" if found.backup else f"before release {found.undoes}"
     warn(f"this will stop {name}, and return it to release {found.release} with the data from {source}")
@@ -32,8 +34,8 @@ def begin_data_rollback(
     warn(f"all writes since {show.stamp(found.time)} to {', '.join(found.copies)} will be {fate}")
     for line in (*(f"left out: {one}" for one in found.left_out), *found.warnings):
         warn(show.cell(line))
-    if not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-        die("nothing was rolled back", FAILED)
+    if not yes and sys.stdin.isatty():
+        confirm(session, app_verbs.DATA_ROLLBACK.name, Seen.of(view.command, found), "nothing was rolled back")
     plan = session.fetch(app_verbs.DATA_ROLLBACK.query_of(replace(request, to=0, before=found.undoes)), ANSWER_S)
     if not request.no_keep:
         how = f"'argosy app rollback {name} --data --before {plan.release}' brings it back"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from actors.operator.seen import Seen, picked
 from actors.operator.verbs import release as release_verbs
 from actors.operator.verbs import volatility as volatility_verbs
 from fleet.troubles.trouble import argosy
@@ -9,8 +10,8 @@ from fleet.troubles.volatile_paths import VolatilePaths
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..confirmation import count_down
 from ..output import show
-from ..output.countdown import wait_for_cancel
 from ..session import FAILED, ClientSession, die, warn
 
 _NOT_STARTED = "the rollout was not started"
@@ -37,7 +38,8 @@ def warn_of_erased_paths(session: ClientSession, channel: str, version: str, *, 
     if refuses:
         die(f"{_NOT_STARTED}; move that data to a disk, or accept its loss with '{anyway}'", FAILED)
     if not yes and show.is_for_person():
-        wait_for_cancel("rolling out", _NOT_STARTED)
+        seen = Seen.of(volatility_verbs.LIST(machines), picked(result, "found"))
+        count_down(session, release_verbs.ROLLOUT.name, seen, "rolling out", _NOT_STARTED)
     halt = argosy("release", "halt", "--channel", channel)
     resume = argosy("release", "resume", "--channel", channel)
     warn(f"to save that data before the machines reboot, run '{halt}' now, and '{resume}' afterwards")

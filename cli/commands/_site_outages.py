@@ -12,6 +12,7 @@ from ..output import show
 from ..session import ClientSession, warn
 
 if TYPE_CHECKING:
+    from actors.operator.seen import Seen
     from actors.operator.verbs.ingress import Outages, OutagesArguments
 
 #: The seconds for which a warning may hold up its command.
@@ -27,26 +28,25 @@ def warn_of_outages(
     app: str = "",
     services: Iterable[str] = (),
     machine: str = "",
-) -> bool:
-    """Name the sites that need what is selected, on standard error, and return whether there are any.
+) -> Seen | None:
+    """Name the sites that need what is selected, on standard error, and return them if there are any.
 
     The starts at work that need it are named too.
     """
-    from actors.operator.verbs.ingress import OutagesArguments
+    from actors.operator.seen import Seen, picked
+    from actors.operator.verbs.ingress import OUTAGES, OutagesArguments
 
-    outages = _ask(session, OutagesArguments(all_sites, tuple(units), app, tuple(services), machine))
-    if outages.down:
-        warn(show.cell(f"warning: {cause} takes down {', '.join(outages.down)}"))
-    if outages.impaired:
-        warn(show.cell(f"warning: {cause} stops a service that is needed by {', '.join(outages.impaired)}"))
-    if outages.omitted:
-        warn(f"warning: {outages.omitted} more sites are affected; 'argosy ingress list' shows all")
+    arguments = OutagesArguments(all_sites, tuple(units), app, tuple(services), machine)
+    outages = _ask(session, arguments)
+    _warn_of(outages.about_sites(cause))
     if machine and outages.starts:
         from fleet.troubles._starts_at_work import describe_starts
 
         warn(show.cell(f"the drain waits for {describe_starts(outages.starts)}"))
-    _warn_of_data(cause, outages.starts)
-    return bool(outages.down or outages.impaired)
+    _warn_of(outages.about_starts(cause))
+    if not outages.down and not outages.impaired:
+        return None
+    return Seen.of(OUTAGES.of(arguments), picked(outages, "down", "impaired", "omitted"))
 
 
 def warn_of_starts(
@@ -62,7 +62,7 @@ def warn_of_starts(
     from actors.operator.verbs.ingress import OutagesArguments
 
     arguments = OutagesArguments(False, tuple(units), app, tuple(services), machine, metadata or {})
-    _warn_of_data("this", _ask(session, arguments).starts)
+    _warn_of(_ask(session, arguments).about_starts("this"))
 
 
 def _ask(session: ClientSession, arguments: OutagesArguments) -> Outages:
@@ -77,8 +77,6 @@ def _ask(session: ClientSession, arguments: OutagesArguments) -> Outages:
         return Outages()
 
 
-def _warn_of_data(cause: str, starts: list[str]) -> None:
-    if starts:
-        from fleet.troubles._starts_at_work import interruption
-
-        warn(show.cell(f"warning: {interruption(cause, starts)}"))
+def _warn_of(warnings: list[str]) -> None:
+    for warning in warnings:
+        warn(show.cell(f"warning: {warning}"))

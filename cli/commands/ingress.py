@@ -10,9 +10,9 @@ import click
 from actors.operator.verbs import ingress as ingress_verbs
 from fleet.steering.records import COMMAND_S, Provider
 
+from ..confirmation import count_down
 from ..doctor import entrances
 from ..output import show
-from ..output.countdown import wait_for_cancel
 from ..output.show import PROBLEMS_SHOWN, Answer, Columns, Table, stamp
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
@@ -235,8 +235,9 @@ def ingress_disable(session: ClientSession, yes: bool = False) -> None:
 
     The sites that go down are named first. Units keep their routes, and the cluster keeps its certificates.
     """
-    if warn_of_outages(session, all_sites=True) and not yes and show.is_for_person():
-        wait_for_cancel("disabling", "the ingress is still enabled")
+    seen = warn_of_outages(session, all_sites=True)
+    if seen and not yes and show.is_for_person():
+        count_down(session, ingress_verbs.DISABLE.name, seen, "disabling", "the ingress is still enabled")
     was_enabled = session.call(ingress_verbs.DISABLE(within=session.timeout), session.timeout + 5)
     click.echo("ingress: disabled" if was_enabled else "ingress: not enabled")
 

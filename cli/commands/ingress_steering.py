@@ -12,12 +12,14 @@ import click
 import msgspec
 from msgspec.structs import replace
 
+from actors.operator.seen import Seen, picked
 from actors.operator.verbs import steering as steering_verbs
 from actors.operator.verbs.steering import DnsArguments, DnsChange
 from fleet.steering import dns
 from fleet.steering.ports import DNS_S
 from fleet.troubles.report import some
 
+from ..confirmation import agrees, confirm
 from ..output.show import Answer, Columns, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
@@ -51,13 +53,11 @@ def read_credentials(file: BinaryIO) -> str:
     return text.strip()
 
 
-def _ask_to_continue(yes: bool) -> None:
-    if yes:
-        return
-    if not sys.stdin.isatty():
+def _asks(yes: bool) -> bool:
+    """Return whether to ask a person, or exit if that is needed and there is none."""
+    if not yes and not sys.stdin.isatty():
         die("nothing was changed; add --yes to continue without a terminal", USAGE)
-    if not click.confirm("Continue?", err=True):
-        die("nothing was changed", FAILED)
+    return not yes
 
 
 @click.group("dns", cls=Group)
@@ -114,14 +114,18 @@ def ingress_dns_enable(
     )
     seconds = session.timeout + DNS_S
     answer = session.call(steering_verbs.ENABLE_DNS.of(arguments), seconds)
-    lines = list(_describe(msgspec.convert(answer, DnsChange), arguments))
+    change = msgspec.convert(answer, DnsChange)
+    lines = list(_describe(change, arguments))
     if dry_run:
         return Answer(answer, *lines)
     for line in lines:
         click.echo(line, err=True)
-    _ask_to_continue(yes)
+    if _asks(yes):
+        records = [picked(one, "name", "before", "after") for one in change.records]
+        seen = Seen.of(steering_verbs.ENABLE_DNS.of(arguments), {"records": records, "released": change.released})
+        confirm(session, steering_verbs.ENABLE_DNS.name, seen, "nothing was changed")
     command = steering_verbs.ENABLE_DNS.of(replace(arguments, dry_run=False))
-    answer = session.call(command, seconds + DNS_S + dns.FIRST_UPDATE_S)
+    answer = session.call(command, seconds + 2 * DNS_S + dns.FIRST_UPDATE_S)
     return Answer(answer, "the records follow the healthy ingress machines")
 
 
@@ -163,7 +167,8 @@ def ingress_confirm(session: ClientSession, yes: bool) -> None:
     DNS records, even if the old cluster still runs.
     """
     warn("this cluster will take the floating address and the DNS records; switch the old cluster off first")
-    _ask_to_continue(yes)
+    if _asks(yes) and not agrees("Continue?"):
+        die("nothing was changed", FAILED)
     taken = session.call(steering_verbs.CONFIRM())
     click.echo(f"this cluster now maintains {', '.join(taken)}" if taken else "nothing needed confirmation")
 
@@ -189,6 +194,8 @@ def ingress_test(session: ClientSession, url: str, yes: bool) -> Answer:
     if problem := visitor.fetch():
         die(f"nothing was moved, because {url} does not work at {visitor.address} now: {problem}", FAILED)
     warn(f"the floating address will move to {', '.join(plan.machines)}; each move breaks all open connections")
-    _ask_to_continue(yes)
+    if _asks(yes):
+        seen = Seen.of(steering_verbs.PLAN_TOUR(), picked(plan, "addresses", "machines"))
+        confirm(session, steering_verbs.BEGIN_TOUR.name, seen, "nothing was changed")
     rows = [asdict(stop) for stop in tour(session, visitor)]
     return Answer(rows, Table(rows, _TOUR_COLUMNS), status=FAILED if any(row["problem"] for row in rows) else 0)

@@ -193,16 +193,14 @@ def _remove_unregistered(session: ClientSession, member: MemberRow, force: bool)
 
 def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: bool) -> None:
     """Name the local volumes that a removal gives up. A person at a terminal gets time to cancel."""
+    from actors.operator.seen import Seen, picked
     from actors.operator.verbs import volume as volume_verbs
 
-    from ..output.countdown import wait_for_cancel
+    from ..confirmation import count_down
 
-    rows = [
-        row
-        for row in session.fetch(volume_verbs.LIST.query())
-        if row.machine == name and row.state != volume_verbs.LEFT
-    ]
-    volumes = [row.volume for row in rows if row.kind == "local" and (force or row.state == "lost")]
+    rows = [row for row in session.fetch(volume_verbs.LIST.query()) if row.machine == name]
+    present = [row for row in rows if row.state != volume_verbs.LEFT]
+    volumes = [row.volume for row in present if row.kind == "local" and (force or row.state == "lost")]
     if not volumes:
         return
     warn(
@@ -210,7 +208,8 @@ def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: b
         "wait until you run 'argosy volume restore VOLUME --machine OTHER' or 'argosy volume forget VOLUME'"
     )
     if not yes and show.is_for_person():
-        wait_for_cancel("removing", "nothing was changed")
+        seen = Seen.of(volume_verbs.LIST(), [picked(row, "volume", "kind") for row in rows], machine=name)
+        count_down(session, machine_verbs.REMOVE.name, seen, "removing", "nothing was changed")
 
 
 def _what_may_run(details: MachineDetails) -> str:

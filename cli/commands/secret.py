@@ -7,13 +7,14 @@ from pathlib import Path
 
 import click
 
+from actors.operator.seen import Seen
 from actors.operator.verbs import secret as secret_verbs
 from fleet.images import logins
 from fleet.unitfile import secrets
 from kernel.host_port import host_of, is_loopback
 
+from ..confirmation import count_down
 from ..output import show
-from ..output.countdown import wait_for_cancel
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.help import Group
@@ -88,7 +89,8 @@ def secret_delete(session: ClientSession, name: str, force: bool = False, yes: b
         if users.count > len(users.units):
             warn(f"  and {users.count - len(users.units)} more")
         if not yes and show.is_for_person():
-            wait_for_cancel("deleting", "nothing was deleted")
+            seen = Seen.of(secret_verbs.USERS(name=name), users)
+            count_down(session, secret_verbs.DELETE.name, seen, "deleting", "nothing was deleted")
     session.call(secret_verbs.DELETE.of(secret_verbs.DeleteArguments(name=name, force=force)))
     click.echo(f"secret {name}: deleted")
 

@@ -7,10 +7,13 @@ from typing import BinaryIO
 
 import click
 
+from actors.operator.seen import Seen, picked
+from actors.operator.verbs import settings as settings_verbs
 from actors.operator.verbs.settings import Risk, SettingsPlan
 from fleet.settings.model import Settings
 from kernel.text import TextError, decode
 
+from ..confirmation import agrees, confirm
 from ..output.show import Answer, cell
 from ..session import FAILED, USAGE, ClientSession, die
 from ..settings import applying, file
@@ -56,10 +59,16 @@ def cluster_apply(
     is. The settings of an application that is not deployed are reported as pending. It is safe to repeat the command.
     FILE may be - for standard input.
     """
-    plan = applying.plan_settings(session, read_settings_file(source))
+    settings = read_settings_file(source)
+    plan = applying.plan_settings(session, settings)
     applying.show_plan(plan, err=as_json)
     if plan.steps and not dry_run:
-        _require_consent(plan, allow, asks=not yes and _is_terminal())
+        asks = not yes and _is_terminal()
+        _require_consent(plan, allow, asks)
+        if asks:
+            steps = [picked(step, "subject", "changes", "risk") for step in plan.steps]
+            seen = Seen.of(settings_verbs.PLAN(settings), {"steps": steps})
+            confirm(session, plan.steps[0].command.verb, seen, "nothing was changed", "Apply the plan?")
         applying.apply_steps(session, plan.steps)
     data = {
         "applied": not dry_run,
@@ -93,12 +102,12 @@ def _is_terminal() -> bool:
 
 
 def _require_consent(plan: SettingsPlan, allowed: tuple[str, ...], asks: bool) -> None:
-    """Exit unless the user agrees to the plan, and to each of its risks."""
+    """Exit unless the user agrees to each risk of the plan."""
     risks = [risk for risk in Risk if risk not in allowed and any(step.risk is risk for step in plan.steps)]
     if risks and not asks:
         options = " ".join(f"--allow {risk}" for risk in risks)
         consequences = ", and ".join(_CONSEQUENCES[risk] for risk in risks)
         die(f"nothing was changed, because the plan would {consequences}; to consent, add {options}", USAGE)
     questions = [f"The plan would {_CONSEQUENCES[risk]}. Allow that?" for risk in risks]
-    if asks and not all(click.confirm(question, err=True) for question in (*questions, "Apply the plan?")):
+    if not all(map(agrees, questions)):
         die("nothing was changed", FAILED)

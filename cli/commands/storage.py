@@ -7,6 +7,7 @@ from typing import Any, BinaryIO
 import click
 import msgspec
 
+from actors.operator.seen import Seen, picked
 from actors.operator.verbs import storage as storage_verbs
 from fleet.cluster.sites import NEAR_S
 from fleet.sizes import format_size
@@ -14,8 +15,8 @@ from fleet.storage import distances
 from fleet.storage.cluster import Spread
 from fleet.unitfile import syntax
 
+from ..confirmation import count_down
 from ..output import show
-from ..output.countdown import wait_for_cancel
 from ..output.show import Answer, Table
 from ..session import USAGE, ClientSession, die
 from ..usage.help import Group
@@ -104,7 +105,8 @@ def storage_spread(session: ClientSession, over: str, dry_run: bool, yes: bool) 
         return Answer(msgspec.to_builtins(plan), *_plan_lines(plan))
     click.echo("\n".join(_plan_lines(plan)), err=True)
     if plan.moving_bytes_max and not yes and show.is_for_person():
-        wait_for_cancel("moving data", "nothing was changed")
+        seen = Seen.of(storage_verbs.SPREAD(over=Spread(over), dry_run=True), picked(plan, "domains"))
+        count_down(session, storage_verbs.SPREAD.name, seen, "moving data", "nothing was changed")
     plan = session.fetch(storage_verbs.SPREAD.query(over=Spread(over)))
     state = "spreading" if plan.is_change else "already set to spread"
     hint = "'argosy storage status' is healthy once all copies and monitors are in place"

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from actors.operator.arguments import UnitFile
+from actors.operator.seen import Seen, picked
 from actors.operator.verbs import backup as backup_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs import volume as volume_verbs
@@ -34,6 +35,7 @@ from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
+from ..confirmation import confirm
 from ..output import volume_progress
 from ..output.show import Answer, ColumnsOf, Table, amount
 from ..session import FAILED, TIMED_OUT, UNREACHABLE, USAGE, ClientSession, die, warn
@@ -354,7 +356,11 @@ def volume_backup(
     except ValueError as error:
         die(without_password(str(error)), USAGE)
     if change.take_over:
-        confirm_takeover(backups.takeover(_backups(session, name, repository, ""), name, policy, time.time()), yes)
+        existing = _backups(session, name, repository, "")
+        view = volume_verbs.BACKUPS(volume=name, repository=repository)
+        seen = Seen.of(view, [picked(one, "id") for one in existing])
+        takeover = backups.takeover(existing, name, policy, time.time())
+        confirm_takeover(session, unit_verbs.SUBMIT.name, seen, takeover, yes)
     print_warnings(_denser.warnings(policy, stored_timer, every, time.time()))
     if repository.startswith("/"):
         warn(f"unless {repository} is a network share, these backups are lost with the volume's machine")
@@ -573,8 +579,9 @@ def _announced(session: ClientSession, request: RestoreArguments, yes: bool) -> 
         warnings.append(about_emptying(request.volume, request.no_keep))
     for warning in warnings:
         warn(f"warning: {warning}")
-    if warnings and not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-        die("nothing was restored", FAILED)
+    if warnings and not yes and sys.stdin.isatty():
+        seen = Seen.of(volume_verbs.PLAN_RESTORE.of(request), found)
+        confirm(session, volume_verbs.RESTORE.name, seen, "nothing was restored")
     return request if request.snapshot == "latest" else replace(request, snapshot=found.snapshot), warnings
 
 

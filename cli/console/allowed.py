@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from actors.operator.access import Forbidden
 from actors.operator.command import Command
+from actors.operator.seen import Seen
 from actors.operator.verbs import (
     access,
+    action,
     app,
     app_rehearsal,
     certificate,
@@ -30,6 +34,7 @@ VIEWS = frozenset(
     for verb in (
         access.CHECK,
         access.LOG,
+        action.PLAN,
         app.FAILURE_LOG,
         app_rehearsal.SHOW,
         app.LIST,
@@ -81,8 +86,12 @@ ACTIONS = frozenset(
 )
 
 
-def check(command: Command) -> None:
-    """Raise :class:`Forbidden` unless the page may send a command."""
+def check(command: Command, seen: Sequence[Seen] = ()) -> None:
+    """Raise :class:`Forbidden` unless the page may send a command, and the views that it names as seen."""
+    for one in seen:
+        if one.verb not in VIEWS:
+            raise Forbidden(f"the console has no view {one.verb[:60]!r}")
+        check(one.view)
     if command.verb not in VIEWS and command.verb not in ACTIONS:
         raise Forbidden(f"the console does not offer {command.verb[:60]!r}; use the command line")
     if command.verb == kv.GET.name and unescape(str(command.args.get("key"))).startswith(OWN_PREFIX):

@@ -11,6 +11,7 @@ from queue import SimpleQueue
 import msgspec
 
 from actors.operator.command import Command
+from actors.operator.seen import confirmed, split
 from actors.operator.verb import is_unknown_verb
 from actors.operator.verbs import access as access_verbs
 from actors.operator.verbs import cluster as cluster_verbs
@@ -60,8 +61,11 @@ class Calls:
         return {**msgspec.structs.asdict(caller), "cluster": name, "context": self._context, "version": VERSION}
 
     def _execute(self, command: Command) -> object:
-        allowed.check(command)
+        command, seen = split(command)
+        allowed.check(command, seen)
         try:
+            if seen:
+                command = confirmed(command, seen, self._links.view)
             return self._links.view(command) if command.verb in allowed.VIEWS else self._links.act(command)
         except ArgosyError as error:
             if is_unknown_verb(error):

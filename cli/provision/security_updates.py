@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from actors.operator.seen import Seen
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import release as release_verbs
 from fleet.updates import policy
@@ -25,6 +26,7 @@ def offer(session: ClientSession) -> None:
         warn("security updates stay disabled; 'argosy machine updates enable' enables them later")
         return
     outages = session.fetch(machine_verbs.OUTAGES.query(all=True, is_automatic=True))
+    session.agreed[release_verbs.POLICY.name] = Seen.of(machine_verbs.UPDATES(), {"enabled": False})
     session.fetch(release_verbs.POLICY.query(policy={"security_updates": True, "windows": [window]}))
     warn(show.cell(f"security updates are enabled for {window}; 'argosy machine updates' shows or changes that"))
     for outage in outages:

@@ -40,6 +40,7 @@ function draw() {
   beginDrawing();
   const place = route(), path = `${place.section}/${place.name}`;
   const opened = watch("session", null, openSession, SESSION_MS), state = connection();
+  const focused = document.activeElement;
   patch(root, [
     h("button", { class: "skip", type: "button", onclick: focusHeading }, "Skip to the content"),
     sidebar(offered(), place.section, state),
@@ -56,6 +57,7 @@ function draw() {
     scrollTo(0, 0);
     focusHeading();
   }
+  if (!focused.isConnected && focused.closest(".actions, .fix, table")) focusHeading(); // an action has removed its own button
   shownPath = path;
 }
 

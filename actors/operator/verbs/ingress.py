@@ -138,6 +138,29 @@ class Outages(Struct, frozen=True):
     #: The units whose starts are at work on data, and would be interrupted.
     starts: list[str] = []
 
+    def about_sites(self, cause: str) -> list[str]:
+        """Return the warnings about the sites, which ``cause`` takes down."""
+        warnings = []
+        if self.down:
+            warnings.append(f"{cause} takes down {', '.join(self.down)}")
+        if self.impaired:
+            warnings.append(f"{cause} stops a service that is needed by {', '.join(self.impaired)}")
+        if self.omitted:
+            warnings.append(f"{self.omitted} more sites are affected; 'argosy ingress list' shows all")
+        return warnings
+
+    def about_starts(self, cause: str) -> list[str]:
+        """Return the warning about the starts, if there are any."""
+        if not self.starts:
+            return []
+        from fleet.troubles._starts_at_work import interruption  # It is slow to import.
+
+        return [interruption(cause, self.starts)]
+
+    def about_stop(self, cause: str) -> list[str]:
+        """Return all warnings."""
+        return self.about_sites(cause) + self.about_starts(cause)
+
 
 class ProxyRow(Struct):
     """HAProxy on one machine: ``serving``, ``starting``, ``failing`` or ``unknown``."""

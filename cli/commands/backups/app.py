@@ -11,6 +11,7 @@ import click
 import msgspec
 from msgspec.structs import replace
 
+from actors.operator.seen import Seen, picked
 from actors.operator.verb import Query
 from actors.operator.verbs import app_backup as verbs
 from actors.operator.verbs import unit as unit_verbs
@@ -31,6 +32,7 @@ from transport.errors import RemoteError
 
 from ...apps import rehearsals
 from ...apps._interruptions import stated
+from ...confirmation import confirm
 from ...following import Advice, Follower, Pulse
 from ...output import show
 from ...output.show import Answer, ColumnsOf, Table
@@ -188,7 +190,9 @@ def app_backup(
     others = replace(change, keep=None) if change.keep else change
     request = verbs.BackupArguments(name, repository, every, keep, max_pause, others, new_repository=new_repository)
     if change.take_over:
-        confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
+        view = verbs.PLAN_TAKEOVER.query_of(request)
+        takeover = session.fetch(view, REPOSITORY_S)
+        confirm_takeover(session, verbs.BACKUP.name, Seen.of(view.command, takeover), takeover, yes)
     task = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
     print_warnings(task.warnings)
     if verify not in (None, NOW):
@@ -327,10 +331,11 @@ def app_restore(session: ClientSession, /, yes: bool, no_block: bool, verbose: b
         else:
             warn(f"this deletes all that was written since then to {volumes}; no copy is kept of local volumes")
         warn("for only a file, use 'argosy volume fetch'; for only a table, 'argosy app clone --from-backup'")
-    asks = bool(replaces or plan.loses_replication) and not yes and sys.stdin.isatty()
-    if asks and not click.confirm("Continue?", err=True):
-        die("nothing was restored", FAILED)
-    task = session.fetch(verbs.RESTORE.query_of(replace(args, snapshot=backup.id)), REPOSITORY_S)
+    args = replace(args, snapshot=backup.id)
+    if (replaces or plan.loses_replication) and not yes and sys.stdin.isatty():
+        seen = Seen.of(verbs.PLAN_RESTORE.of(args), picked(plan, "replaces", "keeps", "loses_replication"))
+        confirm(session, verbs.RESTORE.name, seen, "nothing was restored")
+    task = session.fetch(verbs.RESTORE.query_of(args), REPOSITORY_S)
     can_undo = plan.keeps and plan.replaces and not args.data_only
     undo = f"argosy app rollback {args.name} --data" if can_undo else ""
     message = f"{args.name} is being restored" if no_block else f"{args.name} is restored"

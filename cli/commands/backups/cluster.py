@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from actors.operator.seen import Seen
 from actors.operator.verbs import rebuild as verbs
 from fleet.apps.data_jobs import WHOLE_CLUSTER
 from fleet.backups.policy import KEEP, PolicyChange
@@ -63,7 +64,9 @@ def cluster_backup(
     warn_of_password(repository)
     request = verbs.BackupArguments(repository, every, change, new_repository=new_repository)
     if change.take_over:
-        confirm_takeover(session.fetch(verbs.PLAN_TAKEOVER.query_of(request), REPOSITORY_S), yes)
+        view = verbs.PLAN_TAKEOVER.query_of(request)
+        takeover = session.fetch(view, REPOSITORY_S)
+        confirm_takeover(session, verbs.BACKUP.name, Seen.of(view.command, takeover), takeover, yes)
     begun = session.fetch(verbs.BACKUP.query_of(request), REPOSITORY_S)
     print_warnings(begun.warnings)
     return task_outcome(session, begun.task, no_block, f"the cluster is {'being backed' if no_block else 'backed'} up")

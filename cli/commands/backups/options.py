@@ -9,11 +9,13 @@ from typing import Any
 
 import click
 
+from actors.operator.seen import Seen
 from fleet.backups.policy import CHECK_DAYS, DUMP_S, KEEP_ALL, KEEP_DAILY, PolicyChange, Takeover
 from fleet.unitfile import syntax
 
+from ...confirmation import confirm
 from ...output.show import cell
-from ...session import FAILED, die, warn
+from ...session import ClientSession, warn
 from ...usage.durations import Duration
 
 _COUNT_MAX = 1_000_000
@@ -105,14 +107,14 @@ def repository_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return with_change
 
 
-def confirm_takeover(takeover: Takeover, yes: bool) -> None:
+def confirm_takeover(session: ClientSession, verb: str, seen: Seen, takeover: Takeover, yes: bool) -> None:
     """Say how many backups a takeover deletes.  In a terminal, exit unless the user agrees to that."""
     warn(
         f"--take-over will delete {takeover.deleted} of the {takeover.existing} existing backups after this one, "
         f"including {takeover.deleted_of_others} made by other clusters or earlier versions; {takeover.rules} are kept"
     )
-    if takeover.deleted and not yes and sys.stdin.isatty() and not click.confirm("Continue?", err=True):
-        die("no backup was made or deleted; --keep and --keep-monthly let you keep more", FAILED)
+    if takeover.deleted and not yes and sys.stdin.isatty():
+        confirm(session, verb, seen, "no backup was made or deleted; --keep and --keep-monthly let you keep more")
 
 
 def about_emptying(volumes: str, no_keep: bool) -> str:

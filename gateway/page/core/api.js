@@ -56,10 +56,13 @@ export async function openSession() {
   return Object.assign(session, await request("/ui/v1/session"));
 }
 
+/** The result of an action, however long it takes: `argosy console` answers when the cluster has, or has failed to. */
+export const act = (verb, args) => call(verb, args, { signal: null });
+
 /** The result of a verb; throws a CallError. */
-export async function call(verb, args = {}) {
+export async function call(verb, args = {}, options = {}) {
   await admission;
   if (!isConsole) return request(`/ui/v1/call?${new URLSearchParams({ verb, arguments: JSON.stringify(args) })}`);
   const body = JSON.stringify({ verb, arguments: args });
-  return request("/ui/v1/call", { method: "POST", headers: { "Content-Type": "application/json" }, body });
+  return request("/ui/v1/call", { method: "POST", headers: { "Content-Type": "application/json" }, body, ...options });
 }

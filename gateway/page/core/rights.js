@@ -1,8 +1,8 @@
 // Asks the cluster what the user may do. The cluster enforces roles; this only keeps the page from offering, or
 // polling, what would be refused and written to the audit log.
 
-import { may, session } from "./api.js";
-import { ask } from "./queries.js";
+import { call, may, session } from "./api.js";
+import { ask, watch } from "./queries.js";
 
 const CHECK_MS = 60000;
 
@@ -12,6 +12,21 @@ export function refusal(verb, args) {
   if (session.role !== "operator") return ""; // only an operator's rights depend on the arguments
   const check = ask("access.check", { commands: [{ verb, arguments: args }] }, CHECK_MS);
   return check.value?.[0] ?? check.error?.message ?? null;
+}
+
+/** The query for what a command would do; it is repeated when `state` changes. */
+export function askPlan(verb, args, state) {
+  const command = { verb, arguments: args };
+  return watch(JSON.stringify(["action.plan", command, state]), null, () => call("action.plan", command), CHECK_MS);
+}
+
+/** Whether the user may send an action. Whether an operator may deploy an earlier file depends on its content. */
+export function isOffered({ verb, args, field, deploysFiles }) {
+  const given = args(field?.value);
+  if (refusal(verb, given) !== "") return false;
+  if (session.role !== "operator" || !deploysFiles) return true;
+  const plan = askPlan(verb, given);
+  return plan.value ? !plan.value.refusal : plan.error !== null; // the dialog explains an error
 }
 
 /** The query that `start()` returns if the user may send the command; otherwise one that holds the refusal. */

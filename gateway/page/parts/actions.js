@@ -1,5 +1,7 @@
 // What the console can change. An action has the `verb` and its `args(input)`, the `command(input)` that does the same
 // in a terminal, texts for its dialog, perhaps a `field` for the input, and `done(result)`, which describes the result.
+// Its `view` is the verb and the arguments of what the dialog reads first. `effect(answer)` describes that answer, and
+// `facts(answer)` picks what the user agrees to: the cluster refuses the action if that changes (actors/operator/seen.py).
 
 import { plural, quoted } from "../core/format.js";
 import { shortName } from "./layout.js";
@@ -7,14 +9,24 @@ import { shortName } from "./layout.js";
 export const isTemplate = (unit) => unit.includes("@.");
 export const templateOf = (unit) => unit.replace(/@.*\./, "@.");
 
+const releasesOf = (name) => ({ verb: "app.releases", arguments: { name } });
+const releaseStates = (rows) => rows.map(({ release, state }) => ({ release, state }));
+const liveRelease = (rows) => rows.find(({ state }) => state === "current")?.release;
+const instancesOf = (unit) => ({ verb: "unit.page", arguments: { unit, limit: 0 } });
+const instanceCount = ({ total }) => ({ total });
+const machineState = (machine) => ({ verb: "machine.show", arguments: { machine } });
+const drainOf = ({ id, drain_deadline = null }) => ({ id, drain_deadline });
+
 export function restartUnit(unit) {
   const isRolling = isTemplate(unit);
   return {
     label: "Restart",
     title: `Restart ${shortName(unit)}`,
-    effect: isRolling
-      ? "This is a rolling restart. It stops if an instance fails."
-      : "The unit is unavailable while it restarts.",
+    view: instancesOf(unit),
+    facts: instanceCount,
+    effect: ({ total }) => (isRolling
+      ? `This is a rolling restart of ${plural(total, "instance")}. It stops if one fails.`
+      : "The unit is unavailable while it restarts."),
     verb: isRolling ? "unit.restart-rolling" : "unit.restart",
     args: () => ({ units: [unit], no_block: true }),
     command: () => `argosy unit restart ${isRolling ? "--rolling " : ""}${quoted(unit)}`,
@@ -25,8 +37,12 @@ export function restartUnit(unit) {
 export const scale = (template, instances) => ({
   label: "Scale",
   title: `Scale ${shortName(template)}`,
-  effect: "The instances from 1 to this number are started, and those with higher numbers are destroyed.",
+  view: instancesOf(template),
+  facts: instanceCount,
+  effect: ({ total }) =>
+    `It has ${plural(total, "instance")}. Those from 1 to this number are started, and those with higher numbers are destroyed.`,
   field: { label: "Instances", type: "number", min: "0", required: true, value: String(instances) },
+  plansInput: true, // its warnings depend on the number
   verb: "unit.scale",
   args: (count) => ({ unit: template, count: Number(count) }),
   command: (count) => `argosy unit scale ${quoted(template)} ${count}`,
@@ -36,7 +52,10 @@ export const scale = (template, instances) => ({
 export const rollBackUnit = (unit, hash) => ({
   label: "Roll back",
   title: `Roll ${shortName(unit)} back to version ${hash.slice(0, 8)}`,
-  effect: "That version of the unit file is deployed with a rolling update.",
+  view: { verb: "unit.versions", arguments: { unit } },
+  facts: (rows) => rows.map((row) => ({ hash: row.hash, state: row.state })),
+  effect: () => "That version of the unit file is deployed with a rolling update.",
+  deploysFiles: true,
   verb: "unit.rollback",
   args: () => ({ unit, to: hash }),
   command: () => `argosy unit rollback ${quoted(unit)} --to ${hash.slice(0, 8)}`,
@@ -46,18 +65,28 @@ export const rollBackUnit = (unit, hash) => ({
 export const restartApp = (name) => ({
   label: "Restart",
   title: `Restart ${name}`,
-  effect: "Its services are restarted instance by instance. Jobs are not run again.",
+  view: releasesOf(name),
+  facts: releaseStates,
+  effect: (rows) => `The services of release ${liveRelease(rows)} are restarted instance by instance. Jobs are not run again.`,
   verb: "app.restart",
   args: () => ({ name, no_block: true }),
   command: () => `argosy app restart ${quoted(name)}`,
   done: (rows) => `The restart of ${plural(rows.length, "unit")} has begun.`,
 });
 
-/** Without `to`, the release that is being deployed is undone. */
+/** Without `to`, the cluster chooses the release, as it does for the command. */
 export const rollBackApp = (name, to = 0) => ({
   label: "Roll back",
-  title: to ? `Roll ${name} back to release ${to}` : `Roll back the deployment of ${name}`,
-  effect: "The services return to their earlier files and images. Jobs are not run, and data stays as it is.",
+  title: to ? `Roll ${name} back to release ${to}` : `Roll ${name} back`,
+  view: releasesOf(name),
+  facts: releaseStates,
+  effect: (rows, plan) => {
+    const newest = rows.at(-1);
+    const undone = newest.ended ? liveRelease(rows) : newest.release;
+    const target = plan?.release ? `release ${plan.release}` : "their earlier files and images";
+    return `Release ${undone} is undone, and the services return to ${target}. Jobs are not run, and data stays as it is.`;
+  },
+  deploysFiles: true,
   verb: "app.rollback",
   args: () => ({ name, to }),
   command: () => `argosy app rollback ${quoted(name)}${to ? ` --to ${to}` : ""}`,
@@ -67,23 +96,37 @@ export const rollBackApp = (name, to = 0) => ({
   },
 });
 
-/** `migration` is the release that may have changed the data in this window, if there is one. */
-export const endMaintenance = (name, migration) => ({
+/** Cancels a release, and only while that is being deployed. */
+export const undoDeployment = (name, release) => ({
+  ...rollBackApp(name),
+  title: `Roll back the deployment of ${name}`,
+  view: { ...releasesOf(name), among: { release: String(release) } },
+  facts: () => [{ state: "deploying" }],
+  effect: () => `Release ${release} is canceled, and the services return to their earlier files and images. Data stays as it is.`,
+  deploysFiles: false,
+});
+
+export const endMaintenance = (name) => ({
   label: "End maintenance",
   title: `End the maintenance of ${name}`,
-  effect: migration
-    ? `Release ${migration} may have changed the data, and is not live. Restore the data first: a later restore discards what visitors write from now on.`
-    : "Visitors reach the application again.",
+  view: { verb: "app.status", arguments: { name } },
+  facts: ({ maintenance }) => ({ maintenance }),
+  effect: ({ maintenance }) => (maintenance?.migration
+    ? `Release ${maintenance.migration} may have changed the data, and is not live. Restore the data first: a later restore discards what visitors write from now on.`
+    : "Visitors reach the application again."),
   verb: "app.maintenance",
   args: () => ({ name, is_on: false }),
   command: () => `argosy app maintenance off ${quoted(name)}`,
-  done: ({ warnings }) => ["The window is closed.", ...warnings.map((text) => `Warning: ${text}.`)].join(" "),
+  done: () => "The window is closed.",
 });
 
 export const drain = (machine) => ({
   label: "Drain",
   title: `Drain ${machine}`,
-  effect: "Its units move to other machines, and it gets no new ones. Those that cannot move are stopped after an hour.",
+  key: "drain", // the focus stays on the button when it changes
+  view: machineState(machine),
+  facts: drainOf,
+  effect: () => "Its units move to other machines, and it gets no new ones. Those that cannot move are stopped after an hour.",
   field: { label: "Reason (optional)", type: "text", maxlength: "200", value: "" },
   verb: "machine.drain",
   args: (reason) => ({ machine, reason, no_block: true }),
@@ -94,7 +137,10 @@ export const drain = (machine) => ({
 export const undrain = (machine) => ({
   label: "End drain",
   title: `End the drain of ${machine}`,
-  effect: "The machine accepts units again. Units that have moved away do not move back automatically.",
+  key: "drain",
+  view: machineState(machine),
+  facts: drainOf,
+  effect: () => "The machine accepts units again. Units that have moved away do not move back automatically.",
   verb: "machine.undrain",
   args: () => ({ machine }),
   command: () => `argosy machine undrain ${quoted(machine)}`,

@@ -5,9 +5,9 @@ import { h } from "../core/dom.js";
 import { bytes, count, plural, relative, sentence } from "../core/format.js";
 import { ask, SELDOM_MS } from "../core/queries.js";
 import { rangeOf } from "../core/range.js";
-import { askIfAllowed, refusal } from "../core/rights.js";
+import { askIfAllowed, askPlan, refusal } from "../core/rights.js";
 import { address } from "../core/route.js";
-import { isTemplate, restartApp, restartUnit, rollBackApp, scale } from "../parts/actions.js";
+import { isTemplate, restartApp, restartUnit, rollBackApp, scale, undoDeployment } from "../parts/actions.js";
 import { actionButton } from "../parts/dialog.js";
 import { eventBrowser } from "../parts/events.js";
 import { searched, searchField } from "../parts/filters.js";
@@ -115,11 +115,21 @@ function summary(status) {
   ].filter(Boolean).join(" · ");
 }
 
+/** Offers what `argosy app rollback` would do. */
+function rollbackButton(name, releases) {
+  const newest = releases.at(-1);
+  if (newest.state === "deploying") return actionButton(undoDeployment(name, newest.release));
+  if (!newest.ended || !may("app.rollback")) return null;
+  const { value: plan, error } = askPlan("app.rollback", { name }, newest.release);
+  if (plan) return plan.release > 0 && actionButton(rollBackApp(name, plan.release));
+  return error && error.code !== "missing" && actionButton(rollBackApp(name));
+}
+
 export function app({ name, query }) {
   const mayRead = refusal("app.status", { name }) === "", range = rangeOf(query, "1h");
   const asked = mayRead ? askIfAllowed("app.status", { name, routes: true }) : ask("app.list", { routes: true });
   const status = mayRead ? asked.value : asked.value?.find((row) => row.app === name);
-  const newest = status?.releases?.at(-1), earlier = status?.releases?.findLast(({ state, release }) => state === "superseded" && release < status.release);
+  const newest = status?.releases?.at(-1);
   const units = () => serverListing("unit.page", { app: name }, "Find a unit", (rows) => unitTable(rows, ["Application"]));
   const overview = () => [
     status?.maintenance && maintenanceWindow(status),
@@ -140,7 +150,7 @@ export function app({ name, query }) {
       state: status && badge(status.state, asked.isStale ? "off" : undefined),
       about: status && [mayRead && siteLinks(name, SITES_SHOWN), summary(status)],
       actions: newest && [
-        newest.state === "deploying" ? actionButton(rollBackApp(name)) : earlier && actionButton(rollBackApp(name, earlier.release)),
+        rollbackButton(name, status.releases),
         status.release > 0 && actionButton(restartApp(name)),
       ],
     }),

@@ -20,7 +20,7 @@ export function maintenanceWindow({ app, releases, maintenance, maintenance_step
   return panel("", card(hasFailed ? "bad" : "warn",
     h("div", { class: "summary" }, h("h3", null, "Visitors get the maintenance page"), faint(`opened by ${opener} · `, ago(maintenance.since))),
     maintenance_steps.map((step) => h("div", { class: "fix" }, withCommands(step))),
-    h("div", { class: "fix" }, actionButton(endMaintenance(app, maintenance.migration)))));
+    h("div", { class: "fix" }, actionButton(endMaintenance(app)))));
 }
 
 /** The failures of an application that only `argosy doctor` finds. */

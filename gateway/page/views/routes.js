@@ -1,6 +1,7 @@
 // How requests reach units: routes, certificates, and the addresses of services.
 
 import { ask } from "../core/queries.js";
+import { refusal } from "../core/rights.js";
 import { searched, searchField } from "../parts/filters.js";
 import { heading, loaded, machineLink, mono, NOTHING, notice, panel, tabs, toolbar } from "../parts/layout.js";
 import { requests } from "../parts/requests.js";
@@ -36,7 +37,7 @@ export function routes() {
     troublesOf(({ subject }) => ["route", "certificate"].includes(subject)),
     tabs({
       routes: listing("ingress.list", "route", (answer) => answer.routes, (row) => row.route, ROUTE_COLUMNS, FEW_ENDPOINTS),
-      requests,
+      requests: refusal("ingress.logs", {}) === "" && requests,
       certificates: listing("certificate.list", "certificate", (rows) => rows, (row) => `${row.certificate} ${row.name}`, CERTIFICATE_COLUMNS),
       services: listing("service.list", "service", (rows) => rows, (row) => row.service, SERVICE_COLUMNS, { counts_only: true }),
       ingress: listing("ingress.list", "machine", (answer) => answer.machines, (row) => row.machine, PROXY_COLUMNS, NO_ROUTES),

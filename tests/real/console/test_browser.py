@@ -100,6 +100,7 @@ def test_an_application_is_rolled_back(cluster: Cluster, url: str, browser: Brow
 def test_a_machine_is_drained_by_keyboard(cluster: Cluster, url: str, browser: Browser) -> None:
     def press(target: Locator) -> None:
         expect(target).to_be_visible()
+        expect(target).to_be_enabled()
         for _ in range(60):
             if target.evaluate("element => element === document.activeElement"):
                 page.keyboard.press("Enter")
@@ -119,6 +120,7 @@ def test_a_machine_is_drained_by_keyboard(cluster: Cluster, url: str, browser: B
         expect(dialog).to_have_count(0)
         press(button(main, "Drain"))
         expect(dialog.locator("input")).to_be_focused()
+        expect(dialog).to_contain_text("cannot leave")
         page.keyboard.type(f"{MARKUP}\n")
         press(button(dialog, "Close"))
         expect(main).to_contain_text(f"It is draining ({MARKUP})")
@@ -147,6 +149,7 @@ def test_the_role_decides_what_is_offered_and_what_is_done(cluster: Cluster, bro
 
         page.goto(f"{own}#/units/web@1.service")
         button(main, "Restart").click()
+        expect(button(page.get_by_role("dialog"), "Restart")).to_be_enabled()
         cluster.ask("access.grant", name="olga", role="reader")
         button(page.get_by_role("dialog"), "Restart").click()
         expect(page.get_by_role("dialog")).to_contain_text("your role is reader")

@@ -46,7 +46,7 @@ async def set_maintenance(call: Call, args: MaintenanceArguments) -> Maintenance
                 continue
             await fleet.catch_up(APPS, revision)
         page = after.maintenance_page or MaintenancePage()
-        warnings = _warnings(call, name, before, args) + await _await_ingresses(call, name, after.window is not None)
+        warnings = warnings_of(call, before, args) + await _await_ingresses(call, name, after.window is not None)
         return MaintenanceState(name, after.window, bool(page.html), page.retry_after_s, warnings)
     raise Failed(f"{name} is being changed by other commands; nothing was changed, try again")
 
@@ -90,9 +90,10 @@ def _changed(call: Call, record: AppRecord, args: MaintenanceArguments) -> AppRe
     return replace(record, window=window, maintenance_page=None if page == MaintenancePage() else page)
 
 
-def _warnings(call: Call, name: str, before: AppRecord, args: MaintenanceArguments) -> list[str]:
+def warnings_of(call: Call, before: AppRecord, args: MaintenanceArguments) -> list[str]:
+    """Return what to tell whoever opens or closes the window."""
     if args.is_on:
-        return about_routes(name, contents(call.fleet, name, before.current).by_name())
+        return about_routes(args.name, contents(call.fleet, args.name, before.current).by_name())
     window = before.window
     if args.is_on is False and window is not None:
         if before.damaged_by:

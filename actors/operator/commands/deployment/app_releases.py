@@ -201,13 +201,30 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
 
     If a release is being deployed and the caller has named none to return to, that release is canceled instead.
     """
+    await catch_up(call, args.name)
+    if not args.to and (canceled := await cancel(call, args.name)):
+        return AppPlan(args.name, canceled, [], 0, [])
+    order, notes = await _rollback_order(call, args)
+    return _with_rollback_notes(await _begin(call, order), order, notes)
+
+
+async def plan_rollback(call: Call, args: RollbackArguments) -> tuple[int, AppPlan | None]:
+    """Return the release that :func:`roll_back` would return to and its plan, or 0 and None if it would cancel one."""
+    await catch_up(call, args.name)
+    if not args.to and _is_cancelable(find_app(call.fleet, args.name)):
+        return 0, None
+    order, notes = await _rollback_order(call, args)
+    draft = await _draft(call, order)
+    answer = await _checked_plan(call, order, draft)
+    if draft.is_new:
+        guards, steps = _transaction(call, order, draft, answer, None, None)
+        await call.authorized(commands.txn(guards, steps))
+    return order.restores, _with_rollback_notes(answer, order, notes)
+
+
+async def _rollback_order(call: Call, args: RollbackArguments) -> tuple[_Order, list[str]]:
     name = args.name
     fleet = call.fleet
-    await catch_up(call, name)
-    if not args.to:
-        canceled = await cancel(call, name)
-        if canceled:
-            return AppPlan(name, canceled, [], 0, [])
     record = find_app(fleet, name)
     number = _rollback_target(fleet, name, record, args.to)
     new, notes = await read_earlier(call, name, number, args.old_routes)
@@ -217,10 +234,17 @@ async def roll_back(call: Call, args: RollbackArguments) -> AppPlan:
             f"release {number} of {name} is production's, and would leave the preview without its URL; deploy another "
             f"commit, or add '--to {number}'"
         )
-    answer = await _begin(call, _Order(name, await files_of(call, new), new, restores=number, based_on=record.current))
+    return _Order(name, await files_of(call, new), new, restores=number, based_on=record.current), notes
+
+
+def _with_rollback_notes(answer: AppPlan, order: _Order, notes: list[str]) -> AppPlan:
     if notes and not answer.changes:
-        notes.append(f"note: release {number} differs in nothing else; --to chooses another release")
+        notes = [*notes, f"note: release {order.restores} differs in nothing else; --to chooses another release"]
     return replace(answer, notes=[*notes, *answer.notes])
+
+
+def _is_cancelable(record: AppRecord) -> bool:
+    return record.deployment is not None and record.deployment.phase not in (Phase.PRUNING, Phase.REMOVING)
 
 
 async def cancel(call: Call, name: str) -> int:
@@ -233,7 +257,7 @@ async def cancel(call: Call, name: str) -> int:
     key = key_of(APPS, name)
     for _ in range(EDIT_TRIES):
         record = find_app(fleet, name)
-        if record.deployment is None or record.deployment.phase in (Phase.PRUNING, Phase.REMOVING):
+        if record.deployment is None or not _is_cancelable(record):
             return 0
         if record.deployment.stopping_since and not record.releases[-1].failure:
             raise Failed(f"it is too late to cancel: the data of {name} is being replaced; see 'argosy volume list'")

@@ -84,10 +84,7 @@ async def drain(call: Call, args: DrainArguments) -> Drained:
         await _wait_until_empty(call, machine, revision, watch)
         if watch.cut_starts:
             warnings.append(interruption("the deadline", watch.cut_starts))
-    warnings += await drain_warnings(call, machine) + stop_warnings(fleet, await call.status(), machine)
-    staying = await stranded(call, machine) if args.no_block else []
-    if staying:
-        warnings.append(f"{some(staying)} cannot leave, and will be stopped at the deadline")
+    warnings += await warnings_of_drain(call, machine, has_ended=not args.no_block)
     return Drained(fleet.machine_name(machine), sorted(units_left(fleet, machine)), warnings)
 
 
@@ -104,6 +101,14 @@ async def _find_begun(call: Call, machine: str, wanted: Drain) -> Drain:
 
 def _terms(order: Drain) -> tuple[float, str, str | None]:
     return round(order.deadline - order.since, 1), order.reason, order.by
+
+
+async def warnings_of_drain(call: Call, machine: str, has_ended: bool) -> list[str]:
+    """Return what to tell whoever drains the machine with this id."""
+    warnings = await drain_warnings(call, machine) + stop_warnings(call.fleet, await call.status(), machine)
+    if not has_ended and (staying := await stranded(call, machine)):
+        warnings.append(f"{some(staying)} cannot leave, and will be stopped at the deadline")
+    return warnings
 
 
 async def _wait_until_empty(call: Call, machine: str, revision: int, watch: DrainWatch) -> None:
@@ -166,14 +171,19 @@ async def undrain(call: Call, args: MachineArguments) -> Drained:
     """End a drain and a quarantine; the units that left the machine do not return by themselves."""
     machine = call.fleet.find_machine(args.machine)
     was_retiring = await retirements.cancel(call, machine)
-    quarantine = call.fleet.orders(machine).quarantine
+    warnings = warnings_of_undrain(call.fleet.orders(machine), was_retiring)
     await change_orders(call, machine, lambda orders: replace(orders, drain=None, quarantine=UNSET))
-    warnings = []
-    if was_retiring:
-        warnings.append("its retirement is canceled; what has moved, or is being copied, does not return")
-    if quarantine:
-        warnings.append(f"its quarantine has ended without a new test; the cause was: {quarantine.reason}")
     return Drained(call.fleet.machine_name(machine), [], warnings)
+
+
+def warnings_of_undrain(orders: Orders, is_retiring: bool) -> list[str]:
+    """Return what ends together with a machine's drain."""
+    warnings = []
+    if is_retiring:
+        warnings.append("its retirement is canceled; what has moved, or is being copied, does not return")
+    if quarantine := orders.quarantine:
+        warnings.append(f"its quarantine has ended without a new test; the cause was: {quarantine.reason}")
+    return warnings
 
 
 def _not_left(fleet: FleetMirror, unit: str) -> str:

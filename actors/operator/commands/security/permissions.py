@@ -40,12 +40,13 @@ async def check(table: Mapping[str, Definition[Any]], call: Call, args: CheckArg
         await call.fleet.wait_until_ready()
     refusals = []
     for asked in args.commands:
-        refusals.append(_refusal(table.get(asked.verb), call, Command(asked.verb, asked.arguments)))
+        refusals.append(refusal_of(table.get(asked.verb), call, Command(asked.verb, asked.arguments)))
         await call.actor.sleep(0)  # a range may name thousands of units
     return refusals
 
 
-def _refusal(definition: Definition[Any] | None, call: Call, command: Command) -> str:
+def refusal_of(definition: Definition[Any] | None, call: Call, command: Command) -> str:
+    """Return why the caller's role forbids a command, or an empty string."""
     if definition is None:
         return f"this host has version {call.host.version}, which has no command {command.verb[:60]!r}"
     if issubclass(definition.arguments, FilesArguments):

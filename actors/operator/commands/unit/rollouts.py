@@ -118,6 +118,17 @@ def _give_up(stored: StoredVersions, planned: PlannedChange[Begun]) -> PlannedCh
 
 async def roll_back(call: Call, args: RollbackArguments) -> Begun:
     """Return to the version before: during a rollout the one that it began from, else the last good one."""
+    return await transact(call, await _rollback(call, args))
+
+
+async def check_rollback(call: Call, args: RollbackArguments) -> None:
+    """Raise the error with which :func:`roll_back` would be refused, and change nothing."""
+    change = await _rollback(call, args)
+    planned = change(await read_stored(call))
+    await call.authorized(commands.txn(planned.guards, planned.steps))
+
+
+async def _rollback(call: Call, args: RollbackArguments) -> Callable[[StoredVersions], PlannedChange[Begun]]:
     unit = _rollout_name(call.fleet, args.unit)
     to = args.to
     refuse_many_instances(call.fleet, [unit])
@@ -137,7 +148,7 @@ async def roll_back(call: Call, args: RollbackArguments) -> Begun:
         first_versions.require(unit, content, call.fleet.outdated_machines())
         await require_stored(call, [content])
         await handovers.refuse_taken(call, before, unit, content)
-    return await transact(call, change)
+    return change
 
 
 def _earlier(stored: StoredVersions, unit: str, to: str) -> UnitVersion:
