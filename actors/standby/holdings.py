@@ -9,7 +9,7 @@ from contextlib import suppress
 from brain.store import Store, prefix_end
 from fleet.apps.clones.records import CLONES
 from fleet.apps.data_jobs import release_backup_unit
-from fleet.apps.records import APPS, AppRecord, owner_of
+from fleet.apps.records import APPS, owner_of
 from fleet.backups._history import HISTORIES, BackupHistory
 from fleet.backups._known_repositories import key_of_address
 from fleet.backups.storage import path_volumes
@@ -43,6 +43,7 @@ def read_groups(store: Store) -> list[Group]:
     """Return all local volumes by application, except old copies."""
     repositories = dict(chosen_repositories(store))
     records = list(_local_records(store))
+    operations = list(_operations(store))
     homes = Counter(volume for _, volume, _ in records)
     grouped: dict[tuple[str, str], list[Holding]] = {}
     for machine, volume, record in records:
@@ -52,7 +53,8 @@ def read_groups(store: Store) -> list[Group]:
             exclusion = "it belongs to a clone, which has no backups"
         elif PATH_VOLUME in volume and volume in path_volumes(_specs(store, record.units[-1:])):
             exclusion = "it stands for host paths, which no backup holds"
-        holding = Holding(volume, machine, repositories.get(backup_unit_of(volume), ""), exclusion)
+        repository = repositories.get(backup_unit_of(volume), "")
+        holding = Holding(volume, machine, repository, exclusion, rewinds_of(volume, operations))
         grouped.setdefault((application or volume, application), []).append(holding)
     return [_group(store, *names, holdings, repositories) for names, holdings in sorted(grouped.items())]
 
@@ -78,8 +80,6 @@ def _group(store: Store, name: str, application: str, holdings: list[Holding], r
     keys = [key_of(DONE, service) for service in services]
     keys += [key_of(SECRETS, secret) for address in group.repositories for secret in secrets_of(address)]
     group = group._replace(revision=max((store.live[key].mod for key in keys if key in store.live), default=0))
-    if repository and (item := store.live.get(key_of(APPS, application))) is not None:
-        group = group._replace(rewinds=tuple(rewinds_of(AppRecord.load(item.value))))
     if (item := store.live.get(key_of(HISTORIES, application))) is not None:
         history = BackupHistory.load(item.value)
         if history.repository == key_of_address(repository).decode():

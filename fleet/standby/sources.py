@@ -16,14 +16,23 @@ from kernel.backups import Snapshot
 from kernel.warm_copies import WarmCopy
 
 from .._url_passwords import without_password
-from ..apps.records import AppRecord
 from ..backups import catalog
 from ..backups import volume_backups as backups
+from ..records import VolumeOperation, VolumePhase
 from ..sizes import format_size
+from ..volumes.usage import contains
 from .records import Lack, Source
 
 #: The snapshots of each repository by its address, or why it cannot be read.
 type Listings = Mapping[str, Sequence[Snapshot] | str]
+
+
+class Rewind(NamedTuple):
+    """A restore, by whatever command, which has given a volume earlier data."""
+
+    time: float
+    snapshot: str  # the id of the one that has that data, if there is one
+    data_time: float | None = None  # of that data, if an earlier restore had kept it
 
 
 class Holding(NamedTuple):
@@ -33,24 +42,16 @@ class Holding(NamedTuple):
     machine: str
     repository: str = ""  # of the volume's own backups
     exclusion: str = ""  # why no backup can hold it
+    rewinds: tuple[Rewind, ...] = ()  # the newest first
 
 
-class Rewind(NamedTuple):
-    """A restore or a data rollback, which has given an application earlier data."""
-
-    time: float
-    backup: str  # the id of the one that has that data, if there is one
-    data_time: float | None = None  # of that data, if the store tells it
-
-
-def rewinds_of(app: AppRecord) -> Iterator[Rewind]:
-    """Yield those in an application's history, the newest first."""
-    releases = {release.number: release for release in app.releases}
-    for release in reversed(app.releases):
-        if release.backup:
-            yield Rewind(release.began, release.backup)
-        elif not release.failure and (undone := releases.get(release.undoes)) is not None:
-            yield Rewind(release.began, undone.backed_up, undone.began)
+def rewinds_of(volume: str, operations: Sequence[VolumeOperation]) -> tuple[Rewind, ...]:
+    """Return those of a volume, the newest first."""
+    ends = {one.id: one.since for one in operations}
+    restores = (one for one in operations if one.kind == "restore" and one.phase is VolumePhase.DONE)
+    own = (one for one in restores if contains(one.volume, volume))
+    found = (Rewind(one.since, one.snapshot_id, ends.get(one.returns)) for one in own)
+    return tuple(sorted(found, key=lambda rewind: rewind.time, reverse=True))
 
 
 class Group(NamedTuple):
@@ -62,7 +63,6 @@ class Group(NamedTuple):
     repository: str = ""  # of the application's backups
     recorded_time: float = 0.0  # of the data in the newest safe backup that the store remembers there
     revision: int = 0  # It grows when a backup ends, and when the credentials change.
-    rewinds: tuple[Rewind, ...] = ()
 
     @property
     def repositories(self) -> list[str]:
@@ -106,16 +106,21 @@ def sources_of(group: Group, listings: Listings, copies: Mapping[str, WarmCopy])
         for backup in catalog.backups_of(_from_here(listings, group.repository), group.application)
         if backup.is_complete
     ]
-    spans = list(_discarded_spans(group.rewinds, usable))
-    usable = _marked(usable, spans)
-    whole = _best(usable)
+    snapshots = [snapshot for address in group.repositories for snapshot in _from_here(listings, address)]
     found = []
     for holding in group.holdings:
         volume = holding.volume
-        candidates = [backup for backup in usable if volume in backup.parts]
-        candidates += _marked(_own_backups(holding, listings), spans)
-        is_part = whole is not None and volume in whole.parts and len(whole.parts) > 1
-        chosen = None if holding.exclusion else whole if is_part else _best(candidates)
+        spans = dict(_discarded_spans(holding.rewinds, snapshots))
+        shared = _marked(usable, spans)
+        own = _marked(_own_backups(holding, listings), spans)
+        candidates = [backup for backup in shared if volume in backup.parts] + own
+        whole = _best(shared)
+        if whole is not None and volume in whole.parts and len(whole.parts) > 1:
+            # The volumes must be of one instant, unless the user has restored this one to another.
+            chosen = _best([whole, *(backup for backup in own if backup.data_time in spans)])
+        else:
+            chosen = _best(candidates)
+        chosen = None if holding.exclusion else chosen
         repository = holding.repository or group.repository
         copy = copies.get(volume)
         discarded = {backup.parts[volume].id for backup in candidates if backup.is_discarded}
@@ -140,18 +145,20 @@ def _own_backups(holding: Holding, listings: Listings) -> list[_Backup]:
     ]
 
 
-def _discarded_spans(rewinds: Iterable[Rewind], usable: Sequence[_Backup]) -> Iterator[tuple[float, float]]:
+def _discarded_spans(rewinds: Iterable[Rewind], snapshots: Sequence[Snapshot]) -> Iterator[tuple[float, float]]:
     """Yield the times between which the present data has no ancestor. A rewind may have undone an earlier one."""
     origin = math.inf
     for rewind in rewinds:
-        found = (one.data_time for one in usable if rewind.backup and one.id.startswith(rewind.backup))
+        found = (one.time for one in snapshots if rewind.snapshot and one.id.startswith(rewind.snapshot))
         if rewind.time < origin and (data_time := next(found, rewind.data_time)) is not None:
             origin = data_time
             yield origin, rewind.time
 
 
-def _marked(found: Iterable[_Backup], spans: Sequence[tuple[float, float]]) -> list[_Backup]:
-    return [one._replace(is_discarded=any(start < one.data_time <= end for start, end in spans)) for one in found]
+def _marked(found: Iterable[_Backup], spans: Mapping[float, float]) -> list[_Backup]:
+    return [
+        one._replace(is_discarded=any(start < one.data_time <= end for start, end in spans.items())) for one in found
+    ]
 
 
 def _best(candidates: Iterable[_Backup]) -> _Backup | None:

@@ -17,6 +17,7 @@ from .._graph import reachable
 from ..apps import replicas
 from ..apps.parts import dependents_first
 from ..apps.records import AppRecord, Contents
+from ..apps.storage_choices import holds_database
 from ..deploy.health import Run
 from ..records import JobEnd, VolumeCopy, VolumeOperation, VolumePhase
 from ..scheduling.placement import Candidate
@@ -179,16 +180,20 @@ def with_data(group: Group, app: AppRecord | None, live: Contents, ends: Mapping
 def _due_jobs(group: Group, app: AppRecord, live: Contents, ends: Mapping[str, JobEnd]) -> Iterator[str]:
     """Yield the jobs that ran after the backup of a volume that they, or the services that they need, use."""
     parts = live.parts
+    specs = {
+        name: replicas.instance_spec(name, part.content) for name, part in parts.items() if not name.endswith(".timer")
+    }
+    databases = [one for one in group.volumes if holds_database(one.source.volume, list(specs.values()))]
+    keeps_databases = bool(databases) and all(one.data_time is None for one in databases)
     for name, part in parts.items():
         completed = [unit for unit in part.units if unit in ends]
         if not completed:
             continue
         needed = (name, *reachable(name, lambda other: parts[other].after + parts[other].requires))
-        services = (other for other in needed if not other.endswith(".timer"))
-        used = {volume for one in services for volume in replicas.instance_spec(one, parts[one].content).volumes}
-        # Many files declare no dependency on their database, so a job that names no data may have changed any.
+        used = {volume for one in needed if one in specs for volume in specs[one].volumes}
         reached = [one for one in group.volumes if any(contains(one.source.volume, volume) for volume in used)]
-        if not used and all(one.data_time is not None for one in group.volumes):
+        # Many files declare no dependency on their database, so a job that names no data may have changed any.
+        if not used and not keeps_databases:
             reached = list(group.volumes)
         data_time = min((one.data_time for one in reached if one.data_time is not None), default=math.inf)
         yield from (unit for unit in completed if _last_run(name, app, ends[unit]) > data_time)

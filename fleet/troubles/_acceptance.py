@@ -14,7 +14,7 @@ ACCEPTED = b"/_argosy/accepted-advice"  # AcceptedAdvice
 #: The most ids that a cluster stores.
 ACCEPTED_MAX = 200
 #: The advice that only more servers can follow.
-_FOR_MORE_SERVERS = ("quorum-margin", "no-storage", "not-replicated", "obstacle")
+_FOR_MORE_SERVERS = ("quorum-margin", "no-standby", "no-storage", "not-replicated", "obstacle")
 
 
 class AcceptedAdvice(Record, frozen=True):

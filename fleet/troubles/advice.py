@@ -104,6 +104,18 @@ def of_quorum(voters: Voters, equipment: Equipment = NO_EQUIPMENT, running: Sequ
     return [problem]
 
 
+def no_standby(former: str, equipment: Equipment) -> Problem:
+    """The server that has taken over from ``former`` is alone."""
+    return Problem(
+        check=Check.QUORUM,
+        id="no-standby",
+        summary="the cluster has no standby",
+        reason=f"no server could take over, because the last takeover has left {former} behind",
+        remedy=f"Start {former}, and add it again as the new standby. If it is permanently lost, add another server",
+        fix=equipment.add_machines(),
+    )
+
+
 def _choice_of_two(voters: Voters) -> str:
     """Explain what the vote of a second server gains and costs."""
     if not voters.standby:

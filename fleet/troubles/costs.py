@@ -64,6 +64,7 @@ ADVICE = {
     "quorum-margin": Advice(
         Cost.OUTAGE, "The cluster has fewer than three voters. If a voter or a link has failed, this is a failure."
     ),
+    "no-standby": Advice(Cost.OUTAGE, "The server that has taken over is the only member of the cluster."),
     "no-storage": Advice(Cost.OUTAGE, "Applications have data, and replicated storage is not enabled."),
     "not-replicated": Advice(Cost.OUTAGE, "An application's volume is neither replicated nor explicitly local."),
     "standby-behind": Advice(

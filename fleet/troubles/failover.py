@@ -11,7 +11,7 @@ from .survival import Obstacle, ObstacleKind
 
 #: By kind of obstacle, the ids of other findings that say the same.
 _REPORTED_AS = {
-    ObstacleKind.QUORUM: ("no-quorum", "quorum-margin"),
+    ObstacleKind.QUORUM: ("no-quorum", "quorum-margin", "no-standby"),
     ObstacleKind.LOCAL_VOLUME: ("no-storage", "not-replicated/{application}"),
     ObstacleKind.SECRET: ("secret-missing/{subject}",),
 }

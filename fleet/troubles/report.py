@@ -22,7 +22,7 @@ NAMES_MAX = 5
 #: The first part of the id of an obstacle to failover.
 OBSTACLE = "obstacle"
 #: The ids of the findings about the cluster that concern each application.
-_OF_EVERY_APPLICATION = ("no-quorum", "quorum-margin", "no-backup-password", "no-notifications")
+_OF_EVERY_APPLICATION = ("no-quorum", "quorum-margin", "no-standby", "no-backup-password", "no-notifications")
 
 
 class Outcome(StrEnum):

@@ -54,6 +54,13 @@ class Kept(NamedTuple):
         return forget_command(self.operation)
 
 
+def last_restores(operations: Iterable[VolumeOperation], volumes: Container[str]) -> set[str]:
+    """Return the ids of the restores that tell where the present data of volumes comes from.  The newest is last."""
+    done = (one for one in operations if one.kind == "restore" and one.phase is VolumePhase.DONE)
+    last = {one.volume: one for one in done if one.volume in volumes}
+    return {name for one in last.values() for name in (one.id, one.returns) if name}
+
+
 class Reclamation(Record, frozen=True):
     """The data from before a restore was deleted early."""
 

@@ -61,20 +61,28 @@ def test_all_volumes_come_from_the_newest_usable_backup(later: list[Snapshot], t
 @pytest.mark.parametrize(
     ("rewinds", "time"),
     [
-        ([Rewind(35, "11-")], 10),
-        ([Rewind(25, "11-")], 30),  # A backup has followed it.
+        ([Rewind(35, "10-")], 10),
+        ([Rewind(25, "10-")], 30),  # A backup has followed it.
         ([Rewind(35, "", 25)], 20),
-        ([Rewind(40, "", 35), Rewind(35, "11-")], 30),  # The restore was undone.
-        ([Rewind(40, "", 37), Rewind(35, "11-")], 10),
+        ([Rewind(40, "", 35), Rewind(35, "10-")], 30),  # The restore was undone.
+        ([Rewind(40, "", 37), Rewind(35, "10-")], 10),
         ([Rewind(35, "of another repository")], 30),
         ([Rewind(35, "", 5)], 30),  # Any data is better than none.
     ],
 )
 def test_a_backup_of_discarded_data_comes_last(rewinds: list[Rewind], time: float) -> None:
     listings = {"/apps": backup(10) + backup(20) + backup(30)}
-    sources = sources_of(SHOP._replace(rewinds=tuple(rewinds)), listings, {"shop.db": copy_of("shop.db", 30)})
-    assert times(sources) == [time, time]
+    group = SHOP._replace(holdings=(Holding("shop.db", "m1", rewinds=tuple(rewinds)), SHOP.holdings[1]))
+    sources = sources_of(group, listings, {"shop.db": copy_of("shop.db", 30)})
+    assert times(sources) == [time, 30]
     assert is_outdated(sources[0], 50) == (time != 30)
+
+
+def test_a_volume_that_was_restored_from_its_own_backup_returns_to_that() -> None:
+    group = SHOP._replace(holdings=(Holding("shop.db", "m1", "/own", rewinds=(Rewind(35, "20-"),)), SHOP.holdings[1]))
+    listings = {"/apps": backup(10) + backup(30), "/own": [snapshot("shop.db", 20), snapshot("shop.db", 25)]}
+    assert times(sources_of(group, listings, {})) == [20, 30]
+    assert times(sources_of(group, listings | {"/apps": backup(30) + backup(40)}, {})) == [40, 40]
 
 
 def test_what_a_replaced_cluster_saved_after_the_recovery_does_not_count() -> None:

@@ -23,7 +23,17 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import Item
 from fleet.apps import volume_conversions as conversions
-from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VOLUMES, VolumeOperation, VolumePhase, key_of, name_in
+from fleet.records import (
+    ALIVE,
+    MACHINES,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    VolumeOperation,
+    VolumePhase,
+    key_of,
+    name_in,
+    names_in,
+)
 from fleet.volumes import kept, operations
 from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
 from fleet.volumes.usage import is_awaited
@@ -106,15 +116,17 @@ class VolumeOperations(LeaderActor):
         return Round(again_s=FORGET_S)
 
     def _forget_expired(self, finished: list[VolumeOperation]) -> None:
-        """End the tasks of finished operations, and delete old records unless kept data or waiting units need them."""
+        """End the tasks of finished operations, and delete the old records that no data or waiting unit needs."""
         newest = {operation.volume: operation for operation in stored_operations(self.items)}
         machines = {name_in(MACHINES, key) for key in self.items(MACHINES)} if finished else set()
-        with_copies = {operation.id for operation in kept.left_copies(stored_operations(self.items), machines)}
+        volumes = {names_in(VOLUMES, key)[1] for key in self.items(VOLUMES)} if finished else set()
+        with_data = {operation.id for operation in kept.left_copies(stored_operations(self.items), machines)}
+        with_data |= kept.last_restores(stored_operations(self.items), volumes)
         for number, operation in enumerate(reversed(finished)):
             self._runs.pop(operation.id, None)
             is_old = number >= KEPT_MAX or self.wall() - operation.since > KEPT_S
             is_needed = operation.kept_until or (is_awaited(operation) and newest[operation.volume].id == operation.id)
-            if is_old and not is_needed and operation.id not in with_copies:
+            if is_old and not is_needed and operation.id not in with_data:
                 self.propose(commands.delete(key_of(VOLUME_OPERATIONS, operation.id)), term=self.term)
 
     def on_change(self, key: bytes, item: Item | None, before: Item | None) -> None:

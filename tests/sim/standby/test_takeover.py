@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from actors.leader.volumes import volume_operations
 from actors.operator.verbs.app_backup import INVENTORY
 from fleet.ingress.records import UNIT as INGRESS
 from fleet.standby.takeover import Stage, Survivors
@@ -179,7 +181,7 @@ def test_a_cache_on_the_standby_needs_no_choice_but_follows_one(
     assert site.fleet.data["m2"]["shop.cache_1_files"].endswith(b"saved")
 
 
-@pytest.mark.parametrize("way_back", ["rollback", "restore"])
+@pytest.mark.parametrize("way_back", ["rollback --data", "restore", "restore --data-only"])
 def test_data_that_the_user_has_discarded_does_not_return(servers: Servers, way_back: str) -> None:
     site = servers.site
     servers.deploy("shop", shop())
@@ -188,8 +190,10 @@ def test_data_that_the_user_has_discarded_does_not_return(servers: Servers, way_
     servers.deploy("shop", shop(2))
     servers.back_up("shop", "ruined")
     servers.settle()
-    options = ["--data"] if way_back == "rollback" else ["--snapshot", site.backups.ids("shop")[0]]
-    site.ok("app", way_back, "shop", *options, "--yes")
+    options = ["--snapshot", site.backups.ids("shop")[0]] if "restore" in way_back else []
+    site.ok("app", *way_back.split(), "shop", *options, "--yes")
+    if "--data-only" in way_back:
+        site.ok("app", "start", "shop")
     site.world.run(6)
     servers.lose_first()
     plan = servers.order()
@@ -197,6 +201,69 @@ def test_data_that_the_user_has_discarded_does_not_return(servers: Servers, way_
     assert f"{site.backups.ids('shop')[-1]} has data that a restore or a rollback has replaced" in str(plan.notes)
     servers.finish()
     assert servers.data("shop") == SAVED
+
+
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_the_restore_of_one_volume_sets_only_that_back_however_long_ago_it_was(
+    servers: Servers, monkeypatch: pytest.MonkeyPatch, is_undone: bool
+) -> None:
+    site = servers.site
+    monkeypatch.setattr(volume_operations, "FORGET_S", 1.0)
+    servers.deploy("shop", shop())
+    servers.back_up("shop")
+    servers.back_up("shop", "newer")
+    servers.settle()
+    first = min(site.ask("volume.backups", {"volume": "shop.rows"}), key=lambda snapshot: snapshot["time"])
+    site.ok("volume", "restore", "shop.rows", "--snapshot", first["id"], "--yes", *([] if is_undone else ["--no-keep"]))
+    if is_undone:
+        servers.back_up("shop", "rejected")
+        (kept,) = set(re.findall(r"before-restore-\w+", site.ok("volume", "snapshots", "shop.rows")))
+        site.ok("volume", "restore", "shop.rows", "--snapshot", kept, "--yes")
+    monkeypatch.setattr(volume_operations, "KEPT_S", 1.0)
+    site.world.run(6)
+    servers.lose_first()
+    assert all(one.copy_time == one.data_time for one in servers.order().volumes)
+    servers.finish()
+    assert servers.data("shop") == (
+        {ROWS: "newer", FILES: "rejected"} if is_undone else {ROWS: "saved", FILES: "newer"}
+    )
+
+
+@pytest.mark.parametrize(
+    ("folder", "survivor", "runs"), [(ROWS, "up", 1), ("/var/lib/mysql", "up", 1), ("/var/lib/mysql", "rows", 0)]
+)
+def test_a_job_that_names_no_data_runs_again_unless_the_database_is_kept(
+    servers: Servers, folder: str, survivor: str, runs: int
+) -> None:
+    site = servers.site
+    db = database(volumes=[f"rows:{folder}"])
+    servers.deploy("shop", shop(**db, migrate={"image": project.image_of(1)}))
+    site.fleet.data["m1"].setdefault("shop.rows", b"tables")
+    servers.back_up("shop")
+    servers.deploy("shop", shop(2, **db, migrate={"image": project.image_of(2)}), "--no-backup")
+    site.ok("machine", "undrain", "m2")
+    site.ok("volume", "move", f"shop.{survivor}", "m2")
+    servers.settle()
+    servers.lose_first()
+    migrations = len(site.containers.migrations)
+    servers.order(survivors=Survivors.KEEP)
+    assert stages(servers.finish()) == {"shop": Stage.DONE}
+    assert len(site.containers.migrations) == migrations + runs
+
+
+def test_doctor_asks_for_the_first_server_until_it_is_back(servers: Servers) -> None:
+    site = servers.site
+    servers.deploy("shop", shop())
+    servers.back_up("shop")
+    servers.settle()
+    site.ok("doctor", "--accept", "quorum-margin")
+    servers.lose_first()
+    servers.order()
+    servers.finish()
+    advice = site.run("doctor").output
+    assert "add it again as the new standby" in advice and "three voters" not in advice
+    servers.bring_back()
+    assert "new standby" not in site.run("doctor").output
 
 
 def test_a_repository_that_fails_holds_up_no_other_and_the_copies_can_replace_it(

@@ -20,6 +20,7 @@ from fleet.ingress.records import CONFIG
 from fleet.programs import HAPROXY, LEGO, Program
 from fleet.reach.records import REACH
 from fleet.records import DONE, UNITS, JobEnd, MachineRecord, Role, name_in
+from fleet.standby.takeover import TAKEOVER, Takeover
 from fleet.steering.dns import caveat
 from fleet.steering.records import DNS_SETTINGS, DnsSettings
 from fleet.storage.cluster import CLUSTER
@@ -244,6 +245,9 @@ def _with_options(call: Call, finding: Problem) -> Problem:
 async def _of_quorum(call: Call, voters: advice.Voters) -> list[Problem]:
     if voters.margin != 0:
         return advice.of_quorum(voters)
+    takeover = call.fleet.find(Takeover, TAKEOVER, "")
+    if takeover is not None and len(voters.voting) == 1 and not (await call.status()).learners:
+        return [advice.no_standby(takeover.first, await equipment.needed(call))]
     troubled = (name_in(REACH, key) for key in call.fleet.items(REACH))
     running = [call.fleet.machine_name(machine) for machine in troubled if reach_of(call.fleet, machine).heard_by]
     return advice.of_quorum(voters, await equipment.needed(call), running)
@@ -461,7 +465,7 @@ _CHECKS_OF_RECORDS = (
 _OF_PROBES = ("unreachable", "clock")
 #: The least that must be checked to find each kind of failure.  Checks that search or ask many machines are left out.
 _RECHECKS = {
-    **dict.fromkeys((*_OF_PROBES, "no-quorum", "quorum-margin", "authority"), _Row(_check_cluster)),
+    **dict.fromkeys((*_OF_PROBES, "no-quorum", "quorum-margin", "no-standby", "authority"), _Row(_check_cluster)),
     **dict.fromkeys(("versions", "systems", "program"), _adding(_check_software)),
     **dict.fromkeys(("maintenance", "update", "update-search"), _adding(_check_rehearsals, needs_leader=True)),
     "certificate": _listing(_host_certificates),
