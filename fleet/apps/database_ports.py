@@ -6,7 +6,7 @@ machines, so it stays open until somebody decides.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from ..container.database_ports import exposed_database
 from ..unitfile.container.section import Publish
@@ -33,12 +33,26 @@ def service_of(spec: UnitSpec) -> str:
     return name.removesuffix("-pod") if spec.container is not None and spec.container.is_pod else name
 
 
+def exposed(published: Collection[Publish]) -> list[Publish]:
+    """Return the databases' ports among those of a container that are published on all addresses.
+
+    A database's own range begins at its port or just before. Another range, such as a game server's, only passes it.
+    """
+    numbers = {(port.port, port.protocol) for port in published}
+    return [
+        port
+        for port in published
+        if exposed_database(port.address, port.port, port.protocol)
+        and not {(port.port - 2, port.protocol), (port.port - 1, port.protocol)} <= numbers
+    ]
+
+
 def undecided(spec: UnitSpec, texts: Iterable[str]) -> list[Publish]:
     """Return the databases' ports that a unit publishes on all addresses, although nobody has asked for that.
 
     ``texts`` includes the unit file of its service, which stores the decisions.
     """
     published = spec.container.publish if spec.container is not None else []
-    found = [port for port in published if exposed_database(port.address, port.port, port.protocol)]
+    found = exposed(published)
     stored = choices.read(texts) if found else []
     return [port for port in found if kept_open(service_of(spec), port.port) not in stored]

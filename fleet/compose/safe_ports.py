@@ -95,10 +95,11 @@ class _Publisher:
         """Bind the databases' ports to the loopback address, unless they are open already or by choice."""
         unit = self._unit
         chosen = self._context.source.choices
+        exposed = set(database_ports.exposed([_as_published(port) for port in unit.service.ports]))
         for port in unit.service.ports:
-            database = exposed_database(port.host_ip, port.target, port.protocol)
-            if not database:
+            if _as_published(port) not in exposed:
                 continue
+            database = exposed_database("", port.target)
             kept_open = database_ports.kept_open(unit.stem, port.target)
             if kept_open in chosen:
                 unit.record(kept_open)

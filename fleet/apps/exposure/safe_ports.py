@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ...container.database_ports import exposed_database
 from ...unitfile.container.section import Publish
 from ...unitfile.ingress import routes
 from .. import database_ports
@@ -27,8 +26,8 @@ def bind_databases(transfer: Transfer) -> None:
     for file in _publishers(transfer):
         service = database_ports.service_of(file.spec)
         owner = transfer.target.get(service, file)
-        for port in file.published:
-            if not exposed_database(port.address, port.port, port.protocol) or (file.service, port) in transfer.closed:
+        for port in database_ports.exposed(file.published):
+            if (file.service, port) in transfer.closed:
                 continue
             kept_open = database_ports.kept_open(service, port.port)
             if not _is_open(transfer, port):

@@ -144,6 +144,20 @@ def test_a_database_is_published_on_the_loopback_unless_the_file_has_an_address(
     assert published(chosen({"web": {"ports": ports(written)}})) == {expected}
 
 
+@pytest.mark.parametrize(
+    ("first", "last", "protocol", "expected"),
+    [
+        (11000, 11300, "/udp", {"11000-11300:11000-11300/udp"}),
+        (27015, 27030, "", {"27015-27030:27015-27030"}),
+        (27017, 27019, "", {"127.0.0.1:27017:27017", "27018-27019:27018-27019"}),
+        (5671, 5672, "", {"5671:5671", "127.0.0.1:5672:5672"}),
+    ],
+)
+def test_a_range_that_only_passes_a_databases_port_has_no_hole(first, last, protocol, expected):
+    found = chosen({"web": {"ports": ports(*(f"{port}:{port}{protocol}" for port in range(first, last + 1)))}})
+    assert published(found) == expected
+
+
 def test_the_address_of_a_network_counts_for_a_database():
     network = {"driver_opts": {"com.docker.network.bridge.host_binding_ipv4": "192.0.2.1"}}
     found = project({"web": {"ports": ports("5432:5432")}}, networks={"default": network})

@@ -54,6 +54,16 @@ def test_a_new_database_is_not_open_and_nobody_is_asked(owner):
     assert not owner.site.answers_on(DATABASE_PORT) and not is_reported(owner)
 
 
+def test_a_range_around_a_databases_port_is_not_reported_and_returns_whole(owner):
+    write(owner, {"game": {"image": image_of(0), "ports": ["27015-27020:27015-27020"]}})
+    owner.run("app deploy shop")
+    assert not deploy_in_terminal(owner, answer=True)
+    write(owner, {"game": {"image": image_of(0)}})
+    owner.run("app deploy shop")
+    owner.run("app rollback shop --to 1")
+    assert "PublishPort=27015-27020:27015-27020" in owner.run("unit cat shop-game")
+
+
 def test_a_script_leaves_an_open_database_as_it_is(owner):
     deploy_as_before(owner, DB)
     said = owner.run("app deploy shop")
