@@ -94,6 +94,24 @@ def test_a_command_that_has_not_arrived_fails_and_changes_nothing(trial, monkeyp
     assert trial.programs.running() == before
 
 
+def test_a_service_that_keeps_crashing_is_no_proof_of_a_restart(trial, monkeypatch):
+    trial.programs.observers.append(lambda program: trial.world.call_later(1, program.exit))
+    trial.programs.running("web")[0].exit()
+    _lose_link(trial, monkeypatch, is_executed=False, gap_s=10)
+    report = trial.command(*_RESTART)
+    assert report.status == FAILED and "the host that got the command was lost" in report.output
+
+
+def test_a_service_that_is_lost_with_the_host_is_no_proof_of_a_restart(trial, monkeypatch):
+    for machine in trial.cluster.machines.keys() - {HOME}:
+        trial.command("machine", "drain", machine).require_success()
+    trial.world.call_later(5, lambda: trial.switch_off(HOME))
+    _lose_link(trial, monkeypatch, is_executed=False, gap_s=90)
+    for words in (_RESTART, _PLAIN_RESTART):
+        report = trial.command(*words)
+        assert report.status == FAILED and "the host that got the command was lost" in report.output
+
+
 def test_an_explicit_timeout_includes_the_first_wait(trial, monkeypatch):
     _boot_slowly(trial)
     _lose_link(trial, monkeypatch, gap_s=6)

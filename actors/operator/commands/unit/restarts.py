@@ -8,7 +8,7 @@ from brain import commands
 from brain.commands import Compare, Operation
 from fleet.conflicts import Kind, Request
 from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.records import Desired, key_of
+from fleet.records import key_of
 from fleet.unitfile import names
 from fleet.wording import first_of
 from kernel.errors import BadRequest, Failed, Missing
@@ -26,7 +26,7 @@ from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs.rows import UnitRow
 from ...verbs.unit import ChangeArguments, VersionArguments
-from ._resuming import catch_up_since, require_effect
+from ._resuming import catch_up_since, require_restarted
 from ._starting import is_any_under_way
 from .explanations import in_short
 from .listings import rows_in_turns
@@ -54,8 +54,7 @@ async def _find_begun(call: Call, args: ChangeArguments) -> dict[str, list[str]]
     sent_at = await catch_up_since(call, args.sent_s_ago)
     groups = _groups(fleet, await unit_names(call, args.units, paths=True))
     pending = {unit for record in _records(fleet, groups) if record.since >= sent_at for unit in record.units}
-    others = (unit for units in groups.values() for unit in units if unit not in pending)
-    require_effect(fleet, others, Desired.LAUNCHED, sent_at)
+    require_restarted(fleet, [unit for units in groups.values() for unit in units if unit not in pending], sent_at)
     return groups
 
 
