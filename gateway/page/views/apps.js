@@ -12,10 +12,10 @@ import { actionButton } from "../parts/dialog.js";
 import { eventBrowser } from "../parts/events.js";
 import { searched, searchField } from "../parts/filters.js";
 import { graphs } from "../parts/graphs.js";
-import { faint, heading, link, loaded, panel, shortName, tabs, toolbar } from "../parts/layout.js";
-import { APP_COLUMNS, appName, byUrgency, serverListing, unitTable } from "../parts/listings.js";
+import { appLink, faint, heading, link, loaded, panel, shortName, tabs, toolbar } from "../parts/layout.js";
+import { APP_COLUMNS, appName, byUrgency, HEALTHY_COLUMN, healthyCount, serverListing, unitTable } from "../parts/listings.js";
 import { logViewer } from "../parts/logs.js";
-import { CERTIFICATE_COLUMNS, FEW_ENDPOINTS, lastBackup, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
+import { backupPanel, CERTIFICATE_COLUMNS, FEW_ENDPOINTS, lastBackup, ROUTE_COLUMNS, VOLUME_COLUMNS, volumeKey } from "../parts/resources.js";
 import { siteLinks } from "../parts/sites.js";
 import { badge } from "../parts/states.js";
 import { pagedTable, table } from "../parts/table.js";
@@ -48,7 +48,7 @@ function services({ services: rows }) {
   return panel("Services", table(rows, (row) => row.unit, [
     ["Service", serviceLink, "tight name"],
     ["State", (row) => badge(row.state), "tight"],
-    ["Healthy", (row) => `${count(row.healthy)} / ${count(row.units)}`, "number"],
+    HEALTHY_COLUMN,
     ["Detail", (row) => faint(row.detail), "text wide"],
     may("unit.restart") && ["Actions", actions, "number wide"],
   ]));
@@ -86,7 +86,7 @@ function rehearsals(name) {
     ["Number", (run) => count(run.number), "tight"],
     ["For", (run) => run.purpose, "tight"],
     ["Outcome", (run) => badge(run.outcome ?? "rehearsing"), "tight"],
-    ["Detail", (run) => faint((run.outcome ? run.reason : run.step) ?? ""), "text wide"],
+    ["Detail", (run) => faint((run.outcome ? run.reason : run.step) ?? ""), "text"],
     ["Began", (run) => relative(run.began), "number"],
   ])));
 }
@@ -106,7 +106,7 @@ function summary(status) {
   return [
     status.release ? `Release ${status.release}` : "No release is live",
     commit && `Commit ${commit.hash.slice(0, 8)}${commit.is_dirty ? "-dirty" : ""} ${commit.subject}`,
-    `${count(status.healthy)} of ${plural(status.units, "unit")} healthy`,
+    `${healthyCount(status)} of ${plural(status.units, "unit")} healthy`,
     typeof status.memory_bytes === "number" && `${(status.cpu ?? 0).toFixed(3)} cores, ${bytes(status.memory_bytes)}`,
     status.detail && (status.clone_of || ["degraded", "stopped", "unknown"].includes(status.state)) && sentence(status.detail),
     status.release > 0 && status.survival && survival(status.survival),
@@ -141,12 +141,13 @@ export function app({ name, query }) {
     status && graphs({ app: name }, range),
     pastTrouble("Problems in this range", { app: name }, range),
     mayRead && status && resources(status),
+    mayRead && status && backupPanel(status),
     mayRead && status && may("app.rehearsals") && rehearsals(name),
     status?.release > 0 && status.survival && safety(name, status.survival),
   ];
   return [
     heading(name, {
-      above: [link(address("apps"), "Applications")],
+      above: [link(address("apps"), "Applications"), status?.clone_of && appLink(status.clone_of)],
       state: status && badge(status.state, asked.isStale ? "off" : undefined),
       about: status && [mayRead && siteLinks(name, SITES_SHOWN), summary(status)],
       actions: newest && [
