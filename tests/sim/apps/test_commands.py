@@ -75,7 +75,8 @@ def test_a_refused_deployment_sets_no_secret(shell: Shell, shop: Path) -> None:
 def test_progress_has_few_lines_and_names_the_canaries(shell: Shell, shop: Path) -> None:
     (shop / "web@.service").write_text(WEB.replace("monitor 0s", "monitor 1s, canary 1"))
     printed = shell.ok("app", "deploy", shop, "--verbose")
-    lines = [line for line in printed.splitlines() if line.startswith("shop-web@.service:")]
+    summary, *lines = (line for line in printed.splitlines() if line.startswith("web: "))
+    assert summary.startswith("web: new")
     states = ["waiting: for shop-db.service", "starting", "running"]
     assert [line.partition(": ")[2] for line in lines] in (
         states,

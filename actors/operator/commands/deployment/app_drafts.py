@@ -41,7 +41,7 @@ from ..._changes.admission import admit
 from ..._changes.edits import CheckedFiles, parse_related, refuse_cycles, refuse_other_names
 from ..._start_order import Replacement, StartOrder, choose
 from ..._state.app_records import contents, remembered_of, unit_states, with_extras
-from ..._state.app_services import recorded_names
+from ..._state.app_services import names_of, recorded_names
 from ..._state.path_volumes import converted_paths
 from ..._state.registry_answers import platforms_of
 from ..._state.route_claims import Reservation, reserve
@@ -167,9 +167,8 @@ async def draft_release(
     if record is not None and _is_deploying(record) and contents(fleet, name, record.releases[-1].number) == new:
         part_of |= {Kind.DEPLOYMENT, Kind.DATA_ROLLBACK}  # the caller only follows the release in progress
     admit(call, Request(Kind.DEPLOYMENT, (name,), units=tuple(new.parts), part_of=part_of))
-    service_names = _service_names(fleet, name, old, new, search)
     if record is not None and _is_deploying(record):
-        return Draft(name, record, revision, new, seen, record.releases[-1].changes, service_names)
+        return Draft(name, record, revision, new, seen, record.releases[-1].changes, names_of(fleet, name, new.parts))
     _refuse_taken(fleet, name, record, new, seen)
     changes = kept_parts.without(kept, old, changes | _changes_by_hand(new, old, changes))
     changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
@@ -200,8 +199,7 @@ async def draft_release(
     machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes, {name: platforms})
     room = await call.read(storage_ledger.read, linearizable=False)
     data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
-    texts = {unit: part.content for unit, part in new.parts.items()}
-    data.warnings += await volatile_paths.warnings(call, texts, candidates=machines)
+    data.warnings += await volatile_paths.warnings(call, new.by_name(), candidates=machines)
     data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
     await _name_surprises(call, files, data)
     is_of_code = not stops_all and Kind.RESTORE not in part_of
@@ -212,7 +210,7 @@ async def draft_release(
         new=new,
         seen=seen,
         changes=changes,
-        names=service_names,
+        names=_service_names(fleet, name, old, new, search),
         reservation=reservation,
         waits=waits,
         machines=machines,
