@@ -8,6 +8,7 @@ import pytest
 
 from fleet.ingress.challenges import PROBE_PREFIX
 from fleet.ingress.front import Front
+from fleet.ingress.maintenance_page import MaintenancePage
 from fleet.unitfile.ingress.routes import CHALLENGES
 
 from ...waiting import PATIENCE_S
@@ -44,6 +45,12 @@ def test_the_clusters_next_token_is_answered_without_an_instance(ingress: Ingres
     ingress.tokens = {"mail.test": "next"}
     ingress.apply()
     assert get(ingress.http, f"{ROUTE}/next").text == "next.cluster"
+
+
+def test_maintenance_does_not_hold_up_the_services_orders(ingress: Ingress) -> None:
+    ingress.maintenance = {ROUTE: MaintenancePage()}
+    ingress.apply()
+    assert get(ingress.http, f"{ROUTE}/tok123").status == 200
 
 
 def test_a_proxy_may_redirect_the_acme_server_to_https(ingress: Ingress) -> None:
