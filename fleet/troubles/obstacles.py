@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import filterfalse, groupby
 
 from msgspec.structs import replace
 
@@ -136,21 +137,23 @@ def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, servic
     targets = tcp_targets(container, dict(spec.ports))
     inner_ports = targets_of(container, dict(spec.ports))
     routed = {route.port or str(next(iter(targets.values()), "")) for route in spec.routes}
-    for port in ports:
-        if port.protocol != "tcp" or (port.number == DNS_PORT and is_unbound(port.address)):
-            reason = f"port {port} of {service} changes its address in a failover"
-            limit = "Argosy's resolver has that port" if port.protocol == "tcp" else "The ingress forwards only TCP"
-            remedy = f"{limit}; run the service on every machine with 'deploy: {{mode: global}}'"
-            fix = _close(spec, service, port, inner_ports[port])
-            remedy += f", or close the port if nobody needs it{_USUAL}" if fix else ""
-            yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix)
-        elif exposed_database(port.address, inner_ports[port]) and spec.is_compose_service:
+    unroutable = [port for port in ports if _is_unroutable(port)]
+    for first, last in _ranges(unroutable, inner_ports):
+        named = f"port {first}" if first == last else f"the range {first.number}-{last}"
+        reason = f"{named} of {service} changes its address in a failover"
+        limit = "Argosy's resolver has that port" if first.protocol == "tcp" else "The ingress forwards only TCP"
+        remedy = f"{limit}; run the service on every machine with 'deploy: {{mode: global}}'"
+        fix = _close(spec, first, ClosedPort(service, inner_ports[first], inner_ports[last], first.protocol))
+        remedy += f", or close the port if nobody needs it{_USUAL}" if fix else ""
+        yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix)
+    for port in filterfalse(_is_unroutable, ports):
+        if exposed_database(port.address, inner_ports[port]) and spec.is_compose_service:
             reason = f"port {port} of {service} changes its address in a failover"
             remedy = (
                 "Close it, since other services and 'argosy app forward' need no published port; for clients outside, "
                 f"use '--route {service}=tcp:{port},allow=RANGE' instead{_USUAL}"
             )
-            fix = _close(spec, service, port, inner_ports[port])
+            fix = _close(spec, port, ClosedPort(service, inner_ports[port], inner_ports[port]))
             yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix, str(inner_ports[port]) not in routed)
         elif is_loopback_only(port.address) and exposed_database("", inner_ports[port]) and spec.is_compose_service:
             continue  # That is the default. Its clients are on the same machine, and are lost with it.
@@ -163,11 +166,27 @@ def _published_ports(spec: UnitSpec, container: ContainerSpec, unit: str, servic
             yield Obstacle(ObstacleKind.PUBLISHED_PORT, unit, reason, remedy, fix, is_certain=False)
 
 
-def _close(spec: UnitSpec, service: str, port: HostPort, target: int) -> str:
+def _is_unroutable(port: HostPort) -> bool:
+    return port.protocol != "tcp" or (port.number == DNS_PORT and is_unbound(port.address))
+
+
+def _ranges(ports: Iterable[HostPort], inner_ports: Mapping[HostPort, int]) -> Iterator[tuple[HostPort, HostPort]]:
+    """Yield the first and the last port of each range, which may have only one."""
+
+    def range_of(numbered: tuple[int, HostPort]) -> tuple[int, int, str, str]:
+        index, port = numbered
+        return port.number - index, inner_ports[port] - index, port.protocol, port.address
+
+    for _, numbered in groupby(enumerate(ports), range_of):
+        members = [port for _, port in numbered]
+        yield members[0], members[-1]
+
+
+def _close(spec: UnitSpec, port: HostPort, closed: ClosedPort) -> str:
     """Return the command that stops publishing a port, or an empty string if only an edit does."""
     if not spec.is_compose_service or is_loopback_only(port.address):
         return ""
-    return _deploy(spec, "--close-port", ClosedPort(service, target, target, port.protocol).choice.subject)
+    return _deploy(spec, "--close-port", closed.choice.subject)
 
 
 def _open_port(spec: UnitSpec, port: HostPort, unit: str, service: str, is_routed: bool) -> Obstacle:

@@ -67,6 +67,14 @@ def test_a_database_is_offered_no_route():
     assert [one.fix for one in of_container(spec(found))] == ["argosy app deploy . --name shop --close-port web=5432"]
 
 
+def test_a_range_of_udp_ports_is_one_obstacle():
+    found = chosen({"web": {"ports": ports("191:91/udp", "192:92/udp", "193:93/udp", "195:95/udp")}})
+    found.files["web.container"] += "[X-Argosy]\nApplication=shop\n"
+    several, single = of_container(spec(found))
+    assert several.reason.startswith("the range 191-193/udp of web") and several.fix.endswith("web=91-93/udp")
+    assert single.reason.startswith("port 195/udp of web") and single.fix.endswith("web=95/udp")
+
+
 def test_a_route_moves_a_service_from_the_bridge_into_a_network_without_the_other_services():
     services = {"web": {"network_mode": "bridge", "ports": ports("8080:80")}, "db": {}}
     assert "Network=bridge" in lines(chosen(services))
