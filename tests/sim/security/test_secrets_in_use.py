@@ -226,3 +226,6 @@ def test_the_password_of_backups_is_text_unless_an_earlier_version_has_made_them
     assert not is_refused(b"caf\xe9", "--force")
     shell.ask("cluster.backup", {"repository": "rest:https://backups.test/"})
     assert is_refused(b"th\xe9", "--force")
+    monkeypatch.setattr(SimVolumes, "snapshots", lambda *_, **__: pytest.fail("an unchanged value is not tried"))
+    as_text = shell.run("secret", "set", "restic-password", stdin="caf\N{REPLACEMENT CHARACTER}".encode())
+    assert as_text.exit_code == 0, "only text can be the variable of a backup's unit"

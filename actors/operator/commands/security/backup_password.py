@@ -45,7 +45,7 @@ async def accepted(call: Call, given: bytes, force: bool) -> bytes:
         if force and b"\0" not in given:
             with suppress(Failed):
                 await _check_change(call, given)
-                return given
+                return passwords.as_used(given).encode()  # A backup's unit can get only text as a variable.
         raise Failed(
             f"{PASSWORD} was not stored: it is not UTF-8 text. Use a password that is; "
             "--force is only for backups that Argosy has already made with this file"
