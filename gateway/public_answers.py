@@ -11,14 +11,13 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from actors.operator.commands.unit.explanations import NOBODY
 from actors.operator.verbs import app, cluster, deploy, lock, machine, trouble, unit
 from fleet.deploy._results import RESULTS
 from fleet.problem_codes import ProblemCode
 from fleet.troubles.kinds import KINDS
 from fleet.troubles.trouble import Subject, argosy, id_of
-from fleet.volumes import missing_paths, presence
 from kernel.errors import CodedError, code_of
+lazy from fleet.volumes import missing_paths, presence
 
 type Rule = Callable[[Any], Any]
 type Record = dict[str, Any]
@@ -73,9 +72,14 @@ def _fields(scalars: str = "", **others: Rule) -> Rule:
 
 _NAMES = _each(_scalar)
 _TABLE = _by_name(_scalar)
-_PROBLEM = _beginning(*ProblemCode, missing_paths.PROBLEM, presence.PROBLEM, otherwise="other problem")
 _TROUBLE = _fields("kind severity app unit machine count since is_planned")
 _EVENT = _fields("revision number time kind level app unit machine cause", by=_blank)
+
+
+def _problem(text: str) -> str:
+    """Return the code with which the text of a machine's problem begins."""
+    rule = _beginning(*ProblemCode, missing_paths.PROBLEM, presence.PROBLEM, otherwise="other problem")
+    return str(rule(text))
 
 
 def _troubles(found: list[Record]) -> list[Record]:
@@ -98,7 +102,7 @@ def _event(row: Record) -> Record:
     cause = row["cause"]
     text = f"{kind}: {cause}" if kind in _STEPWISE and cause else _EVENTS.get(kind, kind)
     if kind in ("problem", "resolved"):  # This cause is the beginning of a machine's own text.
-        code = _PROBLEM(cause.replace("-", " "))
+        code = _problem(cause.replace("-", " "))
         cause = code.replace(" ", "-")
         text = f"{kind}: {code}"
     return {**_EVENT(row), "cause": cause, "text": text, "reason": _REASONS.get(cause, "")}
@@ -130,7 +134,7 @@ _ROLLOUTS = _each(_fields("unit from to phase targets changed began ended", fail
 
 
 def _machine(scalars: str, **others: Rule) -> Rule:
-    return _fields(f"{_OF_MACHINE} {scalars}", metadata=_TABLE, problems=_each(_PROBLEM), **others)
+    return _fields(f"{_OF_MACHINE} {scalars}", metadata=_TABLE, problems=_each(_problem), **others)
 
 
 #: The verbs that run without a role, for everybody who reaches the port, and the rules of their answers.
@@ -160,7 +164,7 @@ ANSWERS: dict[str, Rule] = {
     unit.WHY.name: _fields(
         "unit criterion",
         choice=_blank,
-        reason=_beginning(NOBODY, "it is about to be placed", "it has done its work", "the timer is stopped"),
+        reason=_beginning(unit.NOBODY, "it is about to be placed", "it has done its work", "the timer is stopped"),
         machines=_by_name(_beginning("runs it", "may run it", otherwise="may not run it")),
     ),
 }

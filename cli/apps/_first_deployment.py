@@ -16,13 +16,13 @@ from fleet.apps.clones._preview_routes import service_of
 from fleet.apps.project import Note, Project
 from fleet.wording import first_of
 
-from ..confirmation import confirm
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
 from ..units.origins import earlier_places
 from ._own_project import can_ask, look_up
 from .data import checkout_of
 from .folder import Units
+lazy from ..confirmation import confirm
 
 #: The most applications that a warning names, and the most volumes of each.
 _NAMED_MAX = 10

@@ -14,10 +14,10 @@ from actors.operator.verbs._app_project import FIND, Found, Relative
 from fleet.apps.records import Checkout
 from fleet.cluster._name import ANY_CLUSTER
 
-from ..confirmation import agrees
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
 from . import _cluster_name
+lazy from ..confirmation import agrees
 
 if TYPE_CHECKING:
     from .compose import Heading

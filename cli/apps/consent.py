@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from fleet.apps.choices import Choice
 from fleet.apps.harms.harm import Harm, refusal
 
-from ..confirmation import agrees
 from ..output import show
 from ..session import FAILED, die, warn
+lazy from ..confirmation import agrees
 
 
 class NewChoices(Exception):

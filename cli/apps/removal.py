@@ -15,11 +15,11 @@ from kernel.errors import Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
-from .. import confirmation
 from ..following import INTERRUPTED
 from ..output import show
 from ..output.countdown import COUNTDOWN_S
 from ..session import ClientSession, die, warn
+lazy from .. import confirmation
 
 __all__ = ["COUNTDOWN_S", "count_down"]
 

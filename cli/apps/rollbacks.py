@@ -13,9 +13,9 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from fleet.storage.snapshots import KEPT_S
 
-from ..confirmation import confirm
 from ..output import show
 from ..session import ClientSession, warn
+lazy from ..confirmation import confirm
 
 #: Seconds in which a host opens a repository, and checks each volume.
 ANSWER_S = 300.0

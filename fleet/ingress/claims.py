@@ -16,10 +16,10 @@ from ..unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
 from ..unitfile.ingress.routes import CHALLENGES, ROUTES_MAX, TLS, Tls, host_of, is_stream
 from ..unitfile.routes import stored_options
 from ..unitfile.secrets import secret_of
-from . import challenges
 from ._holds import hold_of
 from .certificates import names_for
 from .records import RouteRecord
+lazy from . import challenges
 
 #: What the text of every file with a route contains; other files need not be parsed.
 MARK = "Route"

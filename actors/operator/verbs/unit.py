@@ -228,6 +228,8 @@ LIST = Verb("unit.list", Arguments).answering(_rows)
 PAGE = Verb("unit.page", UnitPageArguments).answering(_page)
 FILES = Verb("unit.files", Arguments).answering(_files)
 HISTORY = Verb("unit.history", UnitArguments)
+#: Why a unit is on no machine when every machine refuses it.
+NOBODY = "no machine qualifies"
 WHY = Verb("unit.why", ExplainArguments).answering(_explanation)
 CAT = Verb("unit.cat", UnitArguments).answering(str)
 RECORDS = Verb("unit.records", RecordsArguments).answering(_details)

@@ -29,11 +29,9 @@ from ...call import Call
 from ...conditions import broken_link_to
 from ...fleet_mirror import FleetMirror
 from ...fleet_view import view_of
-from ...verbs.unit import WHY, ExplainArguments
+from ...verbs.unit import NOBODY, WHY, ExplainArguments
 from ...verbs.unit_status import Explanation
 
-#: Why a unit is on no machine when every machine refuses it.
-NOBODY = "no machine qualifies"
 #: Why a job is not run.
 SKIPPED = "it was updated without being run, as happens in a rollback; 'argosy unit restart' runs it"
 #: The most machines whose refusal a short explanation shows.
