@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from ..apps.choices import Choice, ChoiceKey
@@ -44,9 +44,11 @@ class Names:
         self._taken.add(name)
 
 
-def stems_of(services: Iterable[str]) -> dict[str, str]:
-    """Return the stem of each service's unit. Those whose names are valid stems come first, so that they keep them."""
+def stems_of(services: Collection[str], live: Mapping[str, str]) -> dict[str, str]:
+    """Return the stem of each service's unit. ``live`` services keep theirs; then come names that are valid stems."""
     names = Names()
+    for name in live.keys() & services:
+        names.reserve(name, live[name])
     return {name: names.of(name, name) for name in sorted(services, key=lambda name: (slug(name) != name, name))}
 
 
@@ -109,6 +111,8 @@ class Context:
     application: str
     #: the absolute path from which the relative paths in the files start
     origin: str
+    #: by service, including those whose profiles are off
+    stems: dict[str, str] = field(default_factory=dict)
     units: dict[str, Unit] = field(default_factory=dict)  # by service
     companions: dict[str, UnitText] = field(default_factory=dict)
     secrets: dict[str, bytes] = field(default_factory=dict)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ..apps.choices import Choice, Kind
-from .context import Context, stems_of
+from .context import Context
 
 
 def scale_to_zero(context: Context) -> None:
@@ -32,7 +32,7 @@ def record(context: Context) -> None:
 def service_named(context: Context, name: str) -> str:
     """The service that an option means, by its own name or that of its unit; empty if there is none."""
     services = context.model.services
-    return name if name in services else next((other for other, stem in stems_of(services).items() if stem == name), "")
+    return name if name in services else next((other for other in services if context.stems[other] == name), "")
 
 
 def _omissions(context: Context) -> list[Choice]:

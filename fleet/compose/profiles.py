@@ -13,9 +13,8 @@ from dataclasses import replace
 
 from ..apps import choices
 from ..apps.differences import service_of
-from ..apps.project import slug
 from ..apps.service_names import ServiceNames
-from .context import Context, stems_of
+from .context import Context
 
 _PLACE = ("profiles",)
 
@@ -33,12 +32,12 @@ def keep_services(context: Context) -> tuple[list[str], list[str]]:
         known = ", ".join(source.inactive_profiles) or "none"
         context.report.refuse(("--no-profile",), f"{profile[:80]!r} is not among the profiles that are off: {known}")
     live = source.deployed.texts if source.deployed is not None else {}
-    enabled = set(stems_of(context.model.services).values())
+    enabled = {context.stems[name] for name in context.model.services}
     others = {unit for unit in live if service_of(context.application, unit) not in enabled}
     names = ServiceNames(context.application, live)
     kept = []
     ended = []
-    for service, profiles in sorted(_inactive_services(context, names, others).items()):
+    for service, profiles in sorted(_inactive_services(context, others).items()):
         units = _units_of(context.application, service, others) if service not in enabled else []
         if units and set(profiles).isdisjoint(source.ended_profiles):
             kept += units
@@ -50,13 +49,13 @@ def keep_services(context: Context) -> tuple[list[str], list[str]]:
     return kept, ended
 
 
-def _inactive_services(context: Context, names: ServiceNames, live: Collection[str]) -> dict[str, list[str]]:
+def _inactive_services(context: Context, live: Collection[str]) -> dict[str, list[str]]:
     """Return the profiles of each service that is not enabled, by the name of its unit."""
     source = context.source
     if source.inactive_services is None:  # Compose cannot tell, so any live service may be one of them.
         services = (service_of(context.application, unit) for unit in live if unit.endswith(".service"))
         return {service.removesuffix("-pod"): list(source.inactive_profiles) for service in services}
-    return {names.find(name) or slug(name): list(profiles) for name, profiles in source.inactive_services.items()}
+    return {context.stems[name]: list(profiles) for name, profiles in source.inactive_services.items()}
 
 
 def _units_of(application: str, service: str, live: Collection[str]) -> list[str]:

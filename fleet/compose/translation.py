@@ -5,7 +5,10 @@ This module sets the order of the work. Each subject, such as images, networks o
 
 from __future__ import annotations
 
+__lazy_modules__ = ["fleet.apps.service_names"]
+
 from ..apps.project import Project, check_name, name_from
+from ..apps.service_names import ServiceNames, stem_of
 from ..unitfile import limits, parser, secrets
 from ..unitfile.container import companions, private_values
 from . import (
@@ -55,6 +58,7 @@ def translate(given: Source, name: str = "", origin: str = "") -> Project:
     model = source.read(given, report)
     application = check_name(name) if name else name_from(model.name)
     context = Context(given, model, report, application, origin or given.directory)
+    _choose_stems(context)
     kept, ended = profiles.keep_services(context)
     omissions.scale_to_zero(context)
     _add_units(context)
@@ -138,14 +142,33 @@ def _depended_on(context: Context, condition: str) -> set[str]:
     return {name for name, dependency in dependencies if dependency.condition == condition}
 
 
+def _choose_stems(context: Context) -> None:
+    """Name each service's unit. See docs/decisions/compose.md#a-service-keeps-its-name."""
+    services = context.model.services
+    live = {}
+    if (deployed := context.source.deployed) is not None:
+        names = ServiceNames(context.application, deployed.texts, deployed.service_names)
+        live = {names.of(unit): stem_of(context.application, unit) for unit in deployed.texts}
+    context.stems = stems_of({*services, *(context.source.inactive_services or ())}, live)
+    for owner, stem in context.stems.items():
+        if stem != owner and stem in services:
+            context.report.refuse(
+                ("services", stem),
+                f"the live service {owner} has this name as its unit and in the DNS, so {stem} would take over its "
+                "data and requests; give the new service another name",
+            )
+
+
 def _add_units(context: Context) -> None:
     """Add an empty unit for each service to the context, and decide its name, its replicas and whether it is a job.
 
     A unit whose replicas are None is a plain unit; any other is a template with that many instances.
     """
     jobs = _depended_on(context, COMPLETED)
-    for name, stem in stems_of(context.model.services).items():
-        service = context.model.services[name]
+    for name, stem in context.stems.items():
+        service = context.model.services.get(name)
+        if service is None:
+            continue
         deploy = service.deploy
         text = UnitText("Container", ("services", name), context.report)
         is_job = name in jobs or deploy.mode.endswith("-job") or bool(service.extension.schedule)

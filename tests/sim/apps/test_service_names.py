@@ -144,6 +144,25 @@ def test_options_follow_the_named_service_through_a_rollback(desk: Desk) -> None
     assert [desk.site.answers_on(port) for port in (8081, 8082)] == [False, True]
 
 
+def test_a_live_service_keeps_its_unit(desk: Desk) -> None:
+    write(desk)
+    desk.run("app deploy .")
+    file = desk.folder / "compose.yaml"
+    services = json.loads(file.read_text())["services"]
+    file.write_text(json.dumps({"services": services | {"shop-web": services["shop_web"]}}))
+    assert "services.shop-web: the live service shop_web has this name" in desk.run("app deploy .", status=2)
+
+    del services["db-old"], services["no-net"]
+    file.write_text(json.dumps({"services": services | {"shop.web": services["shop_web"]}}))
+    desk.run("app deploy .")
+    assert listed(desk) == {
+        "shop_web": "shop-web",
+        "shop.web": "shop-web-2",
+        "db_old": "db-old-2",
+        "no_net": "no-net-2",
+    }
+
+
 def test_doctor_suggests_edits_for_the_services_of_the_file(desk: Desk) -> None:
     write(desk, **{name: {"restart": "no"} for name in STEMS})
     desk.run("app deploy .")
