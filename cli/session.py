@@ -19,10 +19,13 @@ from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.ssh_tunnel import Tunnel
 from transport.tls import Identity
+lazy from actors.operator.first_versions import needs_of, why_off
+lazy from fleet.version import RESUMES_WAITS
 
 from ._window import refuse_old_host
 from .failover import can_serve, only_reads
 from .output.terminal import terminal_of
+lazy from . import resuming
 
 if TYPE_CHECKING:  # its HTTP client is slow to import
     from actors.operator.first_versions import MachineVersion
@@ -265,8 +268,6 @@ class ClientSession:
             die(reason, FAILED)
 
     def _why_too_new(self, command: Command, raises: bool) -> str:
-        from actors.operator.first_versions import needs_of, why_off
-
         features = needs_of(command)
         return why_off(features, self.machines(raises)) if features else ""
 
@@ -358,15 +359,48 @@ class ClientSession:
             try:
                 return self.try_ask(command.verb, left, **command.args)
             except UnansweredError as loss:
-                from .resuming import resume  # slow to import
-
-                return resume(self, command, started + seconds - left, left, loss)
+                return self._resume(command, started + seconds - left, left, loss)
             except RemoteError as error:
                 spent = time.monotonic() - started + _REPEAT_S
                 if not self.waits_for_quorum or error.code != "no_leader" or spent >= min(seconds, self.timeout):
                     raise
             time.sleep(_REPEAT_S)
             left = seconds - spent
+
+    def _resume(self, command: Command, sent_at: float, seconds: float, loss: UnansweredError) -> Any:
+        """Return the answer that a lost host would have given, or raise ``loss`` if no host can take its place.
+
+        The command was sent at the monotonic time ``sent_at``, with a timeout of ``seconds``.
+        """
+        if not resuming.can_resume(command):
+            raise loss
+        is_patient = resuming.is_patient(command)
+        began = time.monotonic() if is_patient else sent_at
+        while self._await_resuming_host(began + min(seconds, self.timeout)):
+            ago_s = time.monotonic() - sent_at
+            spent_s = 0.0 if is_patient else ago_s
+            within = max(STATUS_S, command.args.get("within", self.timeout) - spent_s)
+            waiting = resuming.only_waiting(command, ago_s, within)
+            try:
+                return self.try_call(waiting, max(2 * STATUS_S, seconds - spent_s))
+            except UnreachableError:
+                began = time.monotonic() if is_patient else sent_at
+            except RemoteError as error:
+                if error.code != "no_leader":
+                    raise
+            time.sleep(_REPEAT_S)
+        raise loss
+
+    def _await_resuming_host(self, deadline: float) -> bool:
+        """Return whether a host answers in time, and none is so old that it would execute a command again."""
+        while time.monotonic() < deadline:
+            try:
+                return not why_off([RESUMES_WAITS], self.machines(raises=True))
+            except (RemoteError, ClientTimeout, UnreachableError) as error:
+                if not is_transient(error):
+                    break
+            time.sleep(_REPEAT_S)
+        return False
 
     def _refresh(self) -> None:
         """Update the context file, once per run and only after an answer has shown that the connection works."""

@@ -197,8 +197,8 @@ class _Override:
         if service not in self._subjects:
             self._subjects[service] = None
             with suppress(*LOSSES):
-                command = app_rehearsal.SUBJECTS(self._application, compares=True, examined=service)
-                subjects = msgspec.convert(self._session.try_call(command), list[Subject])
+                query = app_rehearsal.SUBJECTS.query(self._application, compares=True, examined=service)
+                subjects = self._session.try_fetch(query)
                 self._subjects.update((service, subject) for subject in subjects)
         return self._subjects[service]
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import time
 from http import HTTPStatus
 
-import msgspec
 from msgspec.structs import replace
 
 from actors.operator.verbs.app_rehearsal import SUBJECTS
@@ -60,7 +59,7 @@ def _failure(session: ClientSession, application: str) -> str:
 
 
 def _subjects(session: ClientSession, application: str, examined: str = "") -> list[Subject]:
-    return msgspec.convert(session.try_call(SUBJECTS(application, compares=True, examined=examined)), list[Subject])
+    return session.try_fetch(SUBJECTS.query(application, compares=True, examined=examined))
 
 
 def _describe(subject: Subject) -> str:

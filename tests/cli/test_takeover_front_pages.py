@@ -6,10 +6,9 @@ from itertools import chain, count, repeat
 from unittest.mock import Mock
 
 import click
-import msgspec
 import pytest
 
-from actors.operator.verbs.standby import Lookup
+from actors.operator.verbs.standby import TAKEOVER_STATUS, Lookup
 from cli.takeover import front_pages
 from cli.takeover.followers import follow_applications
 from fleet.apps.rehearsals.comparison import Subject
@@ -32,15 +31,18 @@ def follow(*answers):
     """Return the rows at the end, and the number of requests. The front page repeats the last of its answers."""
     visits = Mock(side_effect=chain(answers, repeat(answers[-1])))
 
-    def call(command):
+    def fetch(query, seconds=None):
+        command = query.command
+        if command.verb == TAKEOVER_STATUS.name:
+            return Lookup(progress=ENDED)
         assert command.args["name"] == "shop"
         if not command.args["examined"]:
-            return msgspec.to_builtins([Subject("db", "", False), Subject("web", "", False, requests=(PAGE,))])
+            return [Subject("db", "", False), Subject("web", "", False, requests=(PAGE,))]
         status = visits()
         seen = Observation(True, statuses={PAGE.route: status} if status else {})
-        return msgspec.to_builtins([Subject("web", "", False, requests=(PAGE,), seen=seen)])
+        return [Subject("web", "", False, requests=(PAGE,), seen=seen)]
 
-    session = Mock(timeout=60, try_call=call, try_fetch=Mock(return_value=Lookup(progress=ENDED)))
+    session = Mock(timeout=60, try_fetch=fetch)
     return follow_applications(session).rows, visits.call_count
 
 

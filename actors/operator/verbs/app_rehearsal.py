@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from fleet.apps.rehearsals.records import Candidate, NewImage, Probe, Purpose, Rehearsals
 from fleet.sessions import PageRequests
+lazy from fleet.apps.rehearsals.comparison import Subject
 
 from ..arguments import UnitFile
 from ..verb import Deferred, Verb
@@ -116,6 +117,11 @@ def _tags() -> type[list[Tag]]:
     return list[Tag]
 
 
+@Deferred
+def _subjects() -> type[list[Subject]]:
+    return list[Subject]
+
+
 REHEARSE = Verb("app.rehearse", RehearseArguments).answering(Rehearsals)
 UPDATE = Verb("app.update", ScheduleArguments).answering(Rehearsals)
 VERIFY = Verb("app.verify", ScheduleArguments).answering(Rehearsals)
@@ -125,7 +131,7 @@ SHOW = Verb("app.rehearsals", ShowArguments).answering(Rehearsals)
 CHECK = Verb("app.check-updates", ScheduleArguments).answering(_tags)
 PLAN_UPDATE = Verb("app.plan-update", ImagesArguments)
 SERVICES = Verb("app.rehearsal-services", AppArguments)
-SUBJECTS = Verb("app.rehearsal-subjects", SubjectsArguments)
+SUBJECTS = Verb("app.rehearsal-subjects", SubjectsArguments).answering(_subjects)
 OBSERVE = Verb("app.observe", ObserveArguments)
 OBSTACLES = Verb("app.rehearsal-obstacles", ObstaclesArguments).answering(list[str])
 LOST_IMAGES = Verb("app.lost-images", AppArguments)

@@ -18,7 +18,7 @@ from kernel.sim import World
 
 #: The code that gets the simulator's clock and random numbers.
 _PACKAGES = ("cli.apps", "cli.commands", "cli.doctor", "cli.images", "cli.output", "cli.rebuild", "cli.settings")
-_MODULES = ("cli.following", "cli.resuming", "cli.session", "runners.backup.upkeep")
+_MODULES = ("cli.following", "cli.session", "runners.backup.upkeep")
 #: The shortest sleep, in seconds. Faster polling would only cost CPU time.
 _SLEEP_S_MIN = 0.4
 
