@@ -19,7 +19,7 @@ from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.ssh_tunnel import Tunnel
 from transport.tls import Identity
-lazy from actors.operator.first_versions import needs_of, why_off
+lazy from actors.operator.first_versions import MACHINE_VERSIONS, needs_of, why_off
 lazy from fleet.version import RESUMES_WAITS
 
 from ._window import refuse_old_host
@@ -273,8 +273,6 @@ class ClientSession:
 
     def machines(self, raises: bool = False) -> list[MachineVersion]:
         """Return the version of each machine.  An error ends the program, unless ``raises`` is set."""
-        from actors.operator.first_versions import MACHINE_VERSIONS
-
         return self.try_fetch(MACHINE_VERSIONS) if raises else self.fetch(MACHINE_VERSIONS)
 
     def call(self, command: Command, timeout: float | None = None) -> Any:
