@@ -11,14 +11,14 @@ _TERMINAL_CODES = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x0
 _EXCEPTION = re.compile(r"[\w.]*(?:Error|Exception)\b")
 
 
-def without_terminal_codes(output: str) -> str:
-    """Return the text that remains of an output without its colors and other terminal codes."""
-    return _TERMINAL_CODES.sub("", output)
+def as_shown(output: str) -> str:
+    """Return an output without its terminal codes, and without the carriage return that ends a terminal's lines."""
+    return _TERMINAL_CODES.sub("", output).replace("\r\n", "\n").removesuffix("\r")
 
 
 def joined(output: str) -> str:
     """Return all words of an output on one line, without terminal codes and other unprintable characters."""
-    text = without_terminal_codes(output)
+    text = as_shown(output)
     if not text.isprintable():
         text = "".join(character if character.isprintable() else " " for character in text)
     return " ".join(text.split())

@@ -21,6 +21,7 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app import AppProgress, ReleaseRow, ServiceRow
 from fleet.causes import Cause, cause_of_old_message
+from kernel.one_line import as_shown
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -362,7 +363,7 @@ def _show_log(session: ClientSession, name: str) -> None:
         return
     for stream in streams:
         for line in stream.lines:
-            click.echo(f"  {stream.unit}: {show.cell(line.text)}", err=True)
+            click.echo(f"  {stream.service or stream.unit}: {show.cell(as_shown(line.text))}", err=True)
 
 
 @contextmanager

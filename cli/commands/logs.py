@@ -13,7 +13,7 @@ from click.core import ParameterSource
 
 from actors.operator.verbs import app as app_verbs
 from fleet.workloads import LogFilter
-from kernel.one_line import without_terminal_codes
+from kernel.one_line import as_shown
 
 from ..moments import time_range
 from ..output import show
@@ -104,7 +104,10 @@ def _units_of(session: ClientSession, app: str, services: tuple[str, ...]) -> li
     live = [row for row in status.services if row.unit.endswith(".service")]
     recorded = {stem: name for release in status.releases for stem, name in release.service_names.items()}
     recorded |= {stem_of(app, row.unit): row.service for row in live}
-    known = ServiceNames(app, dict.fromkeys([*earlier.values(), *(row.unit for row in live)], ""), recorded)
+    live_stems = {stem_of(app, row.unit) for row in live}
+    removed = [unit for stem, unit in earlier.items() if stem not in live_stems]
+    # Of two units whose services had one name, the last is found.
+    known = ServiceNames(app, dict.fromkeys([*removed, *(row.unit for row in live)], ""), recorded)
     units = []
     for service in services:
         stem = known.find(service)
@@ -147,23 +150,23 @@ def _print_logs(
         if is_due := time.monotonic() - discovered_at > DISCOVER_S:
             reader.discover_sources()
             discovered_at = time.monotonic()
-        if not _print(_row(line, as_json, reader.has_several) for line in reader.news(retry=is_due)):
+        if not _print(_row(reader, line, as_json) for line in reader.news(retry=is_due)):
             time.sleep(FOLLOW_S)
 
 
 def _print_around_gap(reader: LogReader, lines: Iterable[Line], as_json: bool) -> None:
     gap = reader.gap
     for is_above, stretch in groupby(lines, lambda line: gap is not None and line.time < gap.time):
-        _print(_row(line, as_json, reader.has_several) for line in stretch)
+        _print(_row(reader, line, as_json) for line in stretch)
         if gap and is_above:
             warn(gap.notice)
 
 
-def _row(line: Line, as_json: bool, with_name: bool) -> str:
+def _row(reader: LogReader, line: Line, as_json: bool) -> str:
     if as_json:
         return f"{json.dumps(line._asdict())}\n"
-    name = f"{line.unit} " if with_name else ""
-    text = without_terminal_codes(line.text) if show.is_for_person() else line.text
+    name = f"{reader.service_of(line.unit)} " if reader.has_several else ""
+    text = as_shown(line.text) if show.is_for_person() else line.text
     return f"{show.stamp(line.time)} {name}{text}\n"
 
 

@@ -58,6 +58,7 @@ class _Page(msgspec.Struct):
     position: str = ""
     error: str = ""
     notices: list[str] = []
+    service: str = ""
 
     def lines(self, since: float = 0.0, until: float = 0.0) -> list[Line]:
         """The lines between two Unix times; 0 for no limit."""
@@ -92,8 +93,13 @@ class LogReader:
         self._began = 0.0  # by the cluster's clock
         self._since = 0.0
         self._joined: set[str] = set()  # sources that were found while following
+        self._services: dict[str, str] = {}  # by unit
         self.has_several = False  # logs
         self.gap: Gap | None = None  # in the lines of `last`
+
+    def service_of(self, unit: str) -> str:
+        """The name of the service of a unit whose lines were read.  Hosts before 0.12.0 tell only the unit."""
+        return self._services.get(unit) or unit
 
     def last(self, count: int) -> Iterator[Line]:
         """The last lines of each log; a search includes the machines that the units have left."""
@@ -142,7 +148,9 @@ class LogReader:
         return unit_verbs.LOGS.of(replace(self._sources, lines=lines))
 
     def _ask(self, command: Command) -> _Answer:
-        return self._session.fetch(Query(command, _Answer))
+        answer = self._session.fetch(Query(command, _Answer))
+        self._services.update((page.unit, page.service) for page in answer.streams)
+        return answer
 
     def _try(self, command: Command) -> _Answer | None:
         try:
@@ -165,7 +173,7 @@ class LogReader:
         messages = [page.error] if page.error else page.notices
         if page.rows or messages != self._reported.get(page.source):
             for message in messages:
-                warn(f"{page.unit} on {page.machine}: {message}")
+                warn(f"{page.service or page.unit} on {page.machine}: {message}")
         self._reported[page.source] = messages
 
     def _whole(self, end: _Page, is_followed: bool) -> Iterator[Line]:
@@ -220,8 +228,8 @@ def _gap_in(pages: list[_Page], count: int) -> Gap | None:
     begins = busiest.rows[0][0]
     if all(page.rows[0][0] >= begins for page in pages if page.rows):
         return None
-    notice = f"only the last {count} lines of {busiest.unit} are shown, so lines may be missing above; use --since"
-    return Gap(begins, notice)
+    name = busiest.service or busiest.unit
+    return Gap(begins, f"only the last {count} lines of {name} are shown, so lines may be missing above; use --since")
 
 
 def _merged(logs: Iterable[Iterable[Line]]) -> Iterator[Line]:

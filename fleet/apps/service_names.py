@@ -74,13 +74,18 @@ class ServiceNames:
         """Return the name of the service that a unit, a template or a timer belongs to."""
         return self.of_stem(stem_of(self.application, unit))
 
+    def with_instance(self, unit: str) -> str:
+        """Return ``shop_web@1`` for ``blog-shop-web@1.service``."""
+        _, at, instance = unit.removesuffix(".service").partition("@")
+        return f"{self.of(unit)}{at}{instance}"
+
     def of_stem(self, stem: str) -> str:
         """Return the name of the service with a stem, or that stem if nothing else is known."""
         return self._known(stem) or stem
 
     def listed(self) -> list[str]:
         """Return all names, sorted."""
-        return sorted(map(self.of_stem, self._texts))
+        return sorted(set(map(self.of_stem, self._texts)))
 
     def find(self, given: str) -> str:
         """Return the stem of the service that a name means, or an empty string if it means none, or several.

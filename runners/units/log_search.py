@@ -16,7 +16,7 @@ from contextlib import suppress
 
 from fleet.workloads import LogFilter, LogLine, LogPage
 from kernel.errors import BadRequest
-from kernel.one_line import without_terminal_codes
+from kernel.one_line import as_shown
 
 from ..machine import linux
 from ..shim.losses import utc
@@ -31,8 +31,8 @@ BACKWARDS_S = 8.0
 GREP_BYTES_MAX = 256 * 1024 * 1024
 _GREP = ("grep", "--perl-regexp", "--text", "--line-number")
 _NICE = 5
-#: How an expression names the character that begins a terminal code.
-_NAMES_ESCAPE = re.compile(r"\x1b|(?<!\\)\\(?:e|033|x1[bB])")
+#: How an expression names the character that begins a terminal code, or a carriage return.
+_NAMES_ESCAPE = re.compile(r"[\x1b\r]|(?<!\\)\\(?:e|033|x1[bB]|r|015|x0[dD])")
 
 
 class Search:
@@ -90,7 +90,7 @@ class Search:
             return lines
         text = "".join(line.text.replace("\n", " ") + "\n" for line in lines)  # the journal has entries of many lines
         if not _NAMES_ESCAPE.search(self._wanted.pattern):
-            text = without_terminal_codes(text)
+            text = as_shown(text)
         found = self._grep(text.encode(errors="replace")).split(b"\n")[:-1]
         return [lines[int(row[: row.index(b":")]) - 1] for row in found]
 

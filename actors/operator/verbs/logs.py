@@ -16,7 +16,10 @@ class LogRow(NamedTuple):
 
 
 class LogStream(Struct, omit_defaults=True):
-    """The lines of a unit on a machine; ``source`` names both for the next request."""
+    """The lines of a unit on a machine; ``source`` names both for the next request.
+
+    ``service``: in the logs of an application, the name of the unit's service and its instance, such as ``web@1``.
+    """
 
     unit: str
     machine: str
@@ -25,6 +28,7 @@ class LogStream(Struct, omit_defaults=True):
     lines: list[LogRow]
     error: str = ""
     notices: list[str] = []
+    service: str = ""
 
 
 class Logs(Struct):

@@ -35,10 +35,14 @@ function shownText(printed) {
   return text.length > CHARS_MAX ? `${text.slice(0, CHARS_MAX)}…` : text;
 }
 
+/** The service whose log a stream is; outside an application, its unit. */
+export const nameOf = ({ service, unit }) => service || shortName(unit);
+
 /** The lines of a stream, after a mark for each notice of lines that are missing. */
-function markedLines({ unit, machine, lines, notices = [] }) {
+function markedLines(stream) {
+  const { machine, lines, notices = [] } = stream;
   if (!lines.length) return [];
-  const source = `${shortName(unit)} ${machine}`;
+  const source = `${nameOf(stream)} ${machine}`;
   const marks = notices.map((notice) => ({ time: lines[0][0], text: sentence(notice), isGap: true }));
   const printed = lines.map(([time, text]) => ({ time, text: shownText(text) }));
   return [...marks, ...printed].map((line) => ({ ...line, source, key: ++lineNumber }));
@@ -48,8 +52,8 @@ function markedLines({ unit, machine, lines, notices = [] }) {
 export const linesOf = (streams) => streams.flatMap(markedLines).sort(byTime);
 
 /** The errors of streams, and the notices that have no line to stand before. */
-export const problemsOf = (streams) => streams.flatMap(({ unit, machine, error, lines, notices = [] }) =>
-  [error, ...(lines.length ? [] : notices)].filter(Boolean).map((text) => `${shortName(unit)} on ${machine}: ${text}`));
+export const problemsOf = (streams) => streams.flatMap(({ service, unit, machine, error, lines, notices = [] }) =>
+  [error, ...(lines.length ? [] : notices)].filter(Boolean).map((text) => `${nameOf({ service, unit })} on ${machine}: ${text}`));
 
 function isBurst({ lines }) {
   return lines.length >= LINES_MAX || lines.reduce((sum, [, text]) => sum + text.length, 0) >= BURST_CHARS;

@@ -10,7 +10,7 @@ import { rollBackApp } from "../parts/actions.js";
 import { actionButton } from "../parts/dialog.js";
 import { icon } from "../parts/icons.js";
 import { ago, at, faint, link, loaded, NOTHING, panel, shortName, tags } from "../parts/layout.js";
-import { linesOf, logLines, problemsOf } from "../parts/logs.js";
+import { linesOf, logLines, nameOf, problemsOf } from "../parts/logs.js";
 import { badge } from "../parts/states.js";
 import { table } from "../parts/table.js";
 
@@ -25,10 +25,11 @@ export function failedRelease({ app, release: live, releases }) {
   const failed = releases.at(-1);
   const load = async () => {
     const streams = await call("app.failure-log", { name: app });
-    return { lines: linesOf(streams).map((line, key) => ({ ...line, key })), problems: problemsOf(streams) };
+    const culprit = nameOf(streams[0] ?? { unit: failed.culprit });
+    return { culprit, lines: linesOf(streams).map((line, key) => ({ ...line, key })), problems: problemsOf(streams) };
   };
-  const log = ({ lines, problems }) => [
-    lines.length > 0 && [h("p", { class: "faint" }, `The last log lines of ${shortName(failed.culprit)}:`), logLines(lines)],
+  const log = ({ culprit, lines, problems }) => [
+    lines.length > 0 && [h("p", { class: "faint" }, `The last log lines of ${culprit}:`), logLines(lines)],
     problems.map((text) => h("p", { class: "faint" }, text)),
   ];
   const then = !failed.ended ? "It is being rolled back." : live ? `It was rolled back, and release ${live} is live.` : "Its units were destroyed.";

@@ -34,6 +34,14 @@ def test_a_whole_stretch_has_no_mark(monkeypatch: pytest.MonkeyPatch, answer: di
     assert run(monkeypatch, unit_logs, "--app shop -n 2", answer).stderr == ""
 
 
+def test_a_line_is_shown_with_its_service_and_without_a_terminal_s_ending(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cli.output.show.is_for_person", lambda: True)
+    answer = logs(old=[1], new=[2])
+    answer["streams"][1] |= {"service": "db_old@1", "lines": [[2, "ready\r", ""]]}
+    said = run(monkeypatch, unit_logs, "--app shop", answer).stdout_bytes.split(b"\n")[:-1]
+    assert [line.split(b" ")[-2:] for line in said] == [[b"old", b"line1"], [b"db_old@1", b"ready"]]
+
+
 def test_a_program_gets_the_bytes_of_a_value(monkeypatch: pytest.MonkeyPatch) -> None:
     assert run(monkeypatch, kv_get, "k", {"key": "k", "value": b"\xff\0"}).stdout_bytes == b"\xff\0\n"
 

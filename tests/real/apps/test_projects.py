@@ -87,7 +87,7 @@ def test_an_unchanged_deployment_restarts_nothing(site: Site, shop: Project) -> 
 def test_a_failed_migration_changes_no_service(site: Site, shop: Project) -> None:
     before = shop.containers(), shop.read("cache", SCHEMA), pages(site)
     output = shop.run(1, "deploy", MIGRATION="echo no such $((6 * 7)); exit 7", WEB_EDITION="next", DB_EDITION="next")
-    assert "shop-migrate.service: no such 42" in output
+    assert "  migrate: no such 42" in output
     assert (shop.containers(), shop.read("cache", SCHEMA), pages(site)) == before
     status = shop.status()
     assert (status["state"], status["releases"][-1]["culprit"]) == ("running", "shop-migrate.service")

@@ -108,6 +108,7 @@ def test_a_merged_log_has_every_line_of_a_busy_service(browser: Browser, url: st
         expect(tab.page.locator(".log")).to_contain_text("busy 500")
         texts = texts_in_log(tab.page)
         assert [text for text in texts if text.startswith("busy")] == [f"busy {number}" for number in range(1, 501)]
+        assert set(tab.page.locator(".log .source").all_text_contents()) == {"busy m1", "quiet m1"}
         assert {"ERROR: disk full", "quiet 10", r"10%\x0d20%"} <= set(texts)
 
 

@@ -22,7 +22,7 @@ def test_a_failure_is_shown_with_the_lines_of_its_own_release(tmp_path: Path) ->
     with running(tmp_path, 1) as cluster:
         failed = cluster.argosy("app", "deploy", str(shop))
         assert failed.returncode == 1 and "exit status 3" in failed.stderr and "\x1b" not in failed.stdout
-        assert "  shop-web@1.service: no configuration\n" in failed.stderr
+        assert "  web@1: no configuration\n" in failed.stderr
         assert not cluster.ask("unit.files")
         assert "no configuration" in cluster.ok("app", "logs", "shop", "web")
 
@@ -41,7 +41,5 @@ def test_a_failure_is_shown_with_the_lines_of_its_own_release(tmp_path: Path) ->
 
         (shop / "migrate.service").write_text(JOB.format("echo no such column; exit 1"))
         failed = cluster.argosy("app", "deploy", str(shop))
-        assert [line for line in failed.stderr.splitlines() if line.startswith(" ")] == [
-            "  shop-migrate.service: no such column"
-        ]
+        assert [line for line in failed.stderr.splitlines() if line.startswith(" ")] == ["  migrate: no such column"]
         assert "shop has release 2" in failed.stderr

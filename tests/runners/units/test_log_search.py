@@ -63,6 +63,12 @@ def test_colours_are_searched_only_by_an_expression_that_names_them(
     assert [line.time for line in search(tmp_path, LogFilter(pattern=pattern)).lines] == times
 
 
+@pytest.mark.parametrize(("pattern", "times"), [("full$", [1, 2]), (r"full\r$", [1])])
+def test_a_line_of_a_terminal_ends_before_its_carriage_return(tmp_path: Path, pattern: str, times: list[int]) -> None:
+    write(tmp_path / "units" / "u.service", 1, b"disk full\r", b"disk full")
+    assert [line.time for line in search(tmp_path, LogFilter(pattern=pattern)).lines] == times
+
+
 def test_pages_without_a_match_are_passed_and_those_after_the_end_are_not_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

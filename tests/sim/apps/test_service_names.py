@@ -25,6 +25,7 @@ from .stories.desk import Desk, open_desk
 
 #: The stem of each service's unit.
 STEMS = {"shop_web": "shop-web", "db_old": "db-old-2", "db-old": "db-old", "no_net": "no-net-2", "no-net": "no-net"}
+BASE = {"restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
 #: The commands that act in a container. A simulated one has no processes, so they end when they name their unit.
 REACHING = {
     "exec": "app exec shop {} true",
@@ -38,7 +39,7 @@ CHANGING = {"stop": "app stop shop {}", "start": "app start shop {}", "restart":
 
 
 def write(desk: Desk, version: int = 1, **more: dict[str, Any]) -> None:
-    base = {"image": f"r.test/app:{version}", "restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
+    base = BASE | {"image": f"r.test/app:{version}"}
     services = {name: base | ({"network_mode": "none"} if name.startswith("no") else {}) for name in STEMS}
     document = {"services": {name: keys | more.get(name, {}) for name, keys in services.items()}}
     (desk.folder / "compose.yaml").write_text(json.dumps(document))
@@ -73,8 +74,8 @@ def test_these_are_all_commands_with_a_service_among_their_arguments() -> None:
     assert found == {*REACHING, *CHANGING, "scale"}
 
 
-@pytest.mark.parametrize("command", REACHING)
-def test_a_command_reaches_the_container_of_the_named_service(desk: Desk, command: str) -> None:
+def reached_by(desk: Desk, *lines: str) -> list[set[str]]:
+    """Return the stems that each command first names to the cluster."""
     send = ClientSession.try_ask
     reached: list[set[str]] = []
 
@@ -86,9 +87,14 @@ def test_a_command_reaches_the_container_of_the_named_service(desk: Desk, comman
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(ClientSession, "try_ask", intercept)
-        for name in STEMS:
-            desk.run(REACHING[command].format(name))
-    assert reached == [{stem} for stem in STEMS.values()]
+        for line in lines:
+            desk.run(line)
+    return reached
+
+
+@pytest.mark.parametrize("command", REACHING)
+def test_a_command_reaches_the_container_of_the_named_service(desk: Desk, command: str) -> None:
+    assert reached_by(desk, *map(REACHING[command].format, STEMS)) == [{stem} for stem in STEMS.values()]
 
 
 @pytest.mark.parametrize("name", STEMS)
@@ -111,6 +117,11 @@ def test_tables_completion_and_the_package_have_the_names_of_the_file(desk: Desk
     assert desk.site.ask("names", {"kind": "service", "app": "shop", "prefix": "db"}) == ["db-old", "db_old"]
     status = msgspec.convert(desk.site.ask("app.status", {"name": "shop"}), argosy.AppStatus)
     assert {service.service for service in status.services} == set(STEMS)
+
+
+def test_logs_have_the_names_of_the_file(desk: Desk) -> None:
+    streams = desk.site.ask("unit.logs", {"app": "shop"})["streams"]
+    assert {stream["service"].partition("@")[0]: stems_in(stream["unit"]).pop() for stream in streams} == STEMS
 
 
 def test_a_schedule_tests_the_named_service(desk: Desk) -> None:
@@ -161,6 +172,15 @@ def test_a_live_service_keeps_its_unit(desk: Desk) -> None:
         "db_old": "db-old-2",
         "no_net": "no-net-2",
     }
+
+
+def test_the_logs_of_a_service_that_has_returned_are_those_of_its_live_unit(desk: Desk) -> None:
+    file = desk.folder / "compose.yaml"
+    for names in (["shop_web", "a-b", "a_b"], ["shop_web"], ["shop_web", "a_b"]):
+        file.write_text(json.dumps({"services": dict.fromkeys(names, BASE | {"image": "r.test/app:1"})}))
+        desk.run("app deploy . --name shop")
+    assert reached_by(desk, "app logs shop a_b") == [{"a-b"}]
+    assert desk.run("app logs shop other", status=2).count("a_b") == 1
 
 
 def test_doctor_suggests_edits_for_the_services_of_the_file(desk: Desk) -> None:

@@ -11,12 +11,13 @@ from ..._state.clones import log_horizon
 from ...call import Call
 from ...verbs.logs import LogRow, LogStream
 from ...verbs.unit import LogsArguments
-from ..unit._logs import show_logs
+from ..unit._logs import name_services, show_logs
 
 
 async def read_failure_log(call: Call, name: str, release: Release, lines: int) -> list[LogStream]:
     """Return the lines without the note about a new container, which follows from a crash loop and explains none."""
     streams = await _all_lines(call, name, release, lines)
+    name_services(call.fleet, name, streams)
     for stream in streams:
         stream.lines = [line for line in stream.lines if not line.text.startswith(f"argosy: {REPLACED}")]
     return streams

@@ -15,6 +15,7 @@ from fleet.workloads import LogFilter
 from kernel.errors import BadRequest, code_of
 from runners.units.logs import only_the_last
 
+from ..._state.app_services import names_of
 from ..._state.clones import log_horizon
 from ...arguments import UnitsArguments
 from ...call import Call
@@ -85,6 +86,8 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
         else:
             stream.error = _why_silent(call.fleet, machine, answer)
         streams.append(stream)
+    if args.app:
+        name_services(call.fleet, args.app, streams)
     if args.after:
         _defer_excess(streams, args.after)
     else:
@@ -93,6 +96,13 @@ async def show_logs(call: Call, args: LogsArguments) -> Logs:
         stream.error = "; ".join(filter(None, [stream.error, *stream.notices]))
         stream.notices = []
     return Logs(streams, found.notices, began)
+
+
+def name_services(fleet: FleetMirror, application: str, streams: list[LogStream]) -> None:
+    """Give each of an application's logs the name of its service."""
+    services = names_of(fleet, application)
+    for stream in streams:
+        stream.service = services.with_instance(stream.unit)
 
 
 def _check_filter(args: LogsArguments | LogArguments) -> None:
