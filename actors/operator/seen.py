@@ -29,6 +29,7 @@ class Seen(Struct, frozen=True):
     """A view, and the facts in its answer that somebody has agreed to.
 
     Of the answer and of the rows in its lists, ``facts`` has only the fields that matter. Other values count whole.
+    Among ``warnings``, only new ones count.
     """
 
     verb: str
@@ -55,7 +56,9 @@ class Seen(Struct, frozen=True):
     def _differences(self, place: str, shown: Any, found: Any) -> Iterator[str]:
         if isinstance(shown, dict) and isinstance(found, dict):
             for name, value in shown.items():
-                if isinstance(value, list | tuple):
+                if name == "warnings" and isinstance(value, list | tuple):
+                    yield from (f"new warning: {text}" for text in found.get(name) or () if text not in value)
+                elif isinstance(value, list | tuple):
                     yield from self._differences(name, value, found.get(name) or [])
                 elif (value or found.get(name)) and _plain(value) != _plain(found.get(name)):  # Defaults may be absent.
                     yield _changed(name, value, found.get(name))

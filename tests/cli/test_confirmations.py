@@ -101,6 +101,9 @@ def test_the_console_takes_no_action_for_a_view(verb: str) -> None:
         ({"a": []}, {"a": ["x"]}, "a: had 0, has 1"),
         ({"a": {"x": 1}}, {"a": {"x": 1, "y": 1}}, "a: was"),
         ({"a": 1}, None, "view: was"),
+        ({"warnings": ["x", "y"]}, {"warnings": ["y"]}, ""),
+        ({"warnings": ["x"]}, {}, ""),
+        ({"warnings": ["x"]}, {"warnings": ["y"]}, "new warning: y"),
     ],
 )
 def test_only_the_facts_count(facts: object, answer: object, difference: str) -> None:

@@ -29,7 +29,10 @@ export function duration(seconds) {
   return `${Math.floor(seconds / 86400)} days`;
 }
 
-export const relative = (time) => (time > now() + 60 ? `in ${duration(time - now())}` : `${duration(now() - time)} ago`);
+/** For a time that has passed, even if the browser's clock is behind the cluster's. */
+export const since = (time) => `${duration(now() - time)} ago`;
+/** For a time that may be yet to come. */
+export const relative = (time) => (time > now() ? `in ${duration(time - now())}` : since(time));
 
 export const day = (time) => DAY.format(time * 1000);
 

@@ -10,8 +10,8 @@ export const isTemplate = (unit) => unit.includes("@.");
 export const templateOf = (unit) => unit.replace(/@.*\./, "@.");
 
 const releasesOf = (name) => ({ verb: "app.releases", arguments: { name } });
-const releaseStates = (rows) => rows.map(({ release, state }) => ({ release, state }));
-const liveRelease = (rows) => rows.find(({ state }) => state === "current")?.release;
+const isLive = ({ state }) => state === "current";
+const liveRelease = (rows) => rows.find(isLive)?.release;
 const instancesOf = (unit) => ({ verb: "unit.page", arguments: { unit, limit: 0 } });
 const instanceCount = ({ total }) => ({ total });
 const machineState = (machine) => ({ verb: "machine.show", arguments: { machine } });
@@ -53,7 +53,7 @@ export const rollBackUnit = (unit, hash) => ({
   label: "Roll back",
   title: `Roll ${shortName(unit)} back to version ${hash.slice(0, 8)}`,
   view: { verb: "unit.versions", arguments: { unit } },
-  facts: (rows) => rows.map((row) => ({ hash: row.hash, state: row.state })),
+  facts: (rows) => rows.map((row) => ({ hash: row.hash })), // each update puts its version last
   effect: () => "That version of the unit file is deployed with a rolling update.",
   deploysFiles: true,
   verb: "unit.rollback",
@@ -65,8 +65,8 @@ export const rollBackUnit = (unit, hash) => ({
 export const restartApp = (name) => ({
   label: "Restart",
   title: `Restart ${name}`,
-  view: releasesOf(name),
-  facts: releaseStates,
+  view: { ...releasesOf(name), among: { state: "current" } },
+  facts: (rows) => rows.filter(isLive).map(({ release }) => ({ release })),
   effect: (rows) => `The services of release ${liveRelease(rows)} are restarted instance by instance. Jobs are not run again.`,
   verb: "app.restart",
   args: () => ({ name, no_block: true }),
@@ -79,7 +79,7 @@ export const rollBackApp = (name, to = 0) => ({
   label: "Roll back",
   title: to ? `Roll ${name} back to release ${to}` : `Roll ${name} back`,
   view: releasesOf(name),
-  facts: releaseStates,
+  facts: (rows) => rows.map(({ release, state }) => ({ release, state })),
   effect: (rows, plan) => {
     const newest = rows.at(-1);
     const undone = newest.ended ? liveRelease(rows) : newest.release;

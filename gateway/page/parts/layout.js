@@ -1,7 +1,7 @@
 // The building blocks of views: headings, panels, tabs and lists of facts.
 
 import { h } from "../core/dom.js";
-import { moment, relative, sentence } from "../core/format.js";
+import { moment, relative, sentence, since } from "../core/format.js";
 import { address, changed, route } from "../core/route.js";
 import { icon } from "./icons.js";
 
@@ -23,7 +23,8 @@ function timeElement(time, text) {
   return h("time", { datetime: date.toJSON(), title: date.toString() }, text);
 }
 export const at = (time) => (time ? timeElement(time, moment(time)) : NOTHING);
-export const ago = (time) => (time ? timeElement(time, relative(time)) : NOTHING);
+export const ago = (time) => (time ? timeElement(time, since(time)) : NOTHING);
+export const due = (time) => (time ? timeElement(time, relative(time)) : NOTHING);
 
 /** The head of a view; `above`: links to what contains it. */
 export function heading(title, { above = [], state, about, actions } = {}) {

@@ -4,7 +4,7 @@ import { h } from "../core/dom.js";
 import { bytes, duration, plural, sentence } from "../core/format.js";
 import { ask } from "../core/queries.js";
 import { address } from "../core/route.js";
-import { ago, facts, faint, joined, link, machineLink, NOTHING, panel, unitLink } from "./layout.js";
+import { ago, due, facts, faint, joined, link, machineLink, NOTHING, panel, unitLink } from "./layout.js";
 import { badge, toneOf } from "./states.js";
 
 const INSTANCES_SHOWN = 4;
@@ -33,8 +33,8 @@ export const CERTIFICATE_COLUMNS = [
   ["State", (row) => badge(row.state)],
   ["Source", (row) => row.source, "wide"],
   ["Serves", (row) => row.serves.join(", ") || NOTHING, "wide"],
-  ["Renewal", (row) => ago(row.next_attempt_at ?? row.renew_at), "number wide"],
-  ["Expires", (row) => ago(row.not_after), "number"],
+  ["Renewal", (row) => due(row.next_attempt_at ?? row.renew_at), "number wide"],
+  ["Expires", (row) => due(row.not_after), "number"],
 ];
 
 export const askBackups = (volume) => ask("volume.backups", { volume }, BACKUPS_MS);

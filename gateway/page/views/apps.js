@@ -2,7 +2,7 @@
 
 import { may } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { bytes, count, plural, relative, sentence } from "../core/format.js";
+import { bytes, count, plural, sentence, since } from "../core/format.js";
 import { ask, SELDOM_MS } from "../core/queries.js";
 import { rangeOf } from "../core/range.js";
 import { askIfAllowed, askPlan, refusal } from "../core/rights.js";
@@ -81,13 +81,13 @@ function copies(name) {
 /** Rehearsed deployments, updates and drills, the newest first; nothing if the application has had none. */
 function rehearsals(name) {
   const query = ask("app.rehearsals", { name }), { runs = [], proof } = query.value ?? {};
-  const verified = proof ? `Backup ${proof.backup.slice(0, 8)} was verified ${relative(proof.time)}` : "No backup has been verified";
+  const verified = proof ? `Backup ${proof.backup.slice(0, 8)} was verified ${since(proof.time)}` : "No backup has been verified";
   return runs.length > 0 && panel(`Rehearsals · ${verified}`, loaded(query, () => table([...runs].reverse(), (run) => run.number, [
     ["Number", (run) => count(run.number), "tight"],
     ["For", (run) => run.purpose, "tight"],
     ["Outcome", (run) => badge(run.outcome ?? "rehearsing"), "tight"],
     ["Detail", (run) => faint((run.outcome ? run.reason : run.step) ?? ""), "text"],
-    ["Began", (run) => relative(run.began), "number"],
+    ["Began", (run) => since(run.began), "number"],
   ])));
 }
 

@@ -9,7 +9,7 @@ import { askCluster } from "../parts/connection.js";
 import { actionButton } from "../parts/dialog.js";
 import { eventBrowser } from "../parts/events.js";
 import { graphs } from "../parts/graphs.js";
-import { ago, facts, faint, heading, link, loaded, meter, mono, notice, panel, tabs, tags } from "../parts/layout.js";
+import { due, facts, faint, heading, link, loaded, meter, mono, notice, panel, tabs, tags } from "../parts/layout.js";
 import { machineBadge, machineRole, machineTable, serverListing, unitTable } from "../parts/listings.js";
 import { badge } from "../parts/states.js";
 import { table } from "../parts/table.js";
@@ -66,7 +66,7 @@ export function machine({ name, query }) {
         troublesOf(concerns),
         !isExplained && row?.problems.map((text) => notice("bad", sentence(text))),
         isDraining && notice("warn", `It is ${row.state}${row.drain_reason && ` (${row.drain_reason})`}. `,
-          row.leaving.length > 0 && [`Left: ${plural(row.leaving.length, "unit")}; deadline: `, ago(row.drain_deadline)]),
+          row.leaving.length > 0 && [`Left: ${plural(row.leaving.length, "unit")}; deadline: `, due(row.drain_deadline)]),
         panel("", loaded(asked, details)),
         row && [panel("Disks", loaded(asked, disks)), graphs({ machine: name }, range)],
         pastTrouble("Problems in this range", { machine: name }, range),

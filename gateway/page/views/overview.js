@@ -62,9 +62,10 @@ function share(counts, state, word = state) {
 }
 
 /** The counts of machines, in which those that hold their lease but report a problem are not ready. */
-function withProblems({ ready = 0, ...others }, troubles) {
+function withProblems({ counts: { ready = 0, ...others }, rows }, troubles) {
+  const unready = new Set(rows.filter(({ state }) => state !== "ready").map(({ name }) => name));
   const names = troubles.filter(({ kind }) => ["disk-full", "machine-problem"].includes(kind)).map(({ name }) => name);
-  const failing = Math.min(ready, new Set(names).size);
+  const failing = Math.min(ready, new Set(names).difference(unready).size);
   return { failing, ...others, ready: ready - failing };
 }
 
@@ -129,7 +130,7 @@ export function overview() {
     h("div", { class: "tiles" },
       tile("apps", "Applications", apps, (rows) => share(tally(rows.map(({ state }) => state)), "running")),
       tile("units", "Units", units, ({ counts, pending }) => (pending ? { figure: "…", of: "counting", counts: {} } : share(counts, "active"))),
-      tile("machines", "Machines", machines, ({ counts }) => share(withProblems(counts, current), "ready", "healthy")),
+      tile("machines", "Machines", machines, (page) => share(withProblems(page, current), "ready", "healthy")),
       tile("machines", "Quorum", cluster, quorum)),
     panel("Machines", loaded(machines, ({ rows }) => machineTable(rows)), link(address("machines"), "All machines")),
     pastTrouble("Earlier problems", {}, LAST_DAY, { isShown: isPast, whenEmpty: "No other problems in the last 24 hours." }),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -48,9 +49,9 @@ def button(within: Page | Locator, name: str) -> Locator:
     return within.get_by_role("button", name=name, exact=True)
 
 
-def ask(page: Page, name: str) -> Locator:
+def ask(page: Page, name: str, within: Locator | None = None) -> Locator:
     """Open the dialog of an action, and return it once it can be confirmed."""
-    button(page.get_by_role("main"), name).first.click()
+    button(within or page.get_by_role("main"), name).first.click()
     dialog = page.get_by_role("dialog")
     expect(button(dialog, name)).to_be_enabled()
     return dialog
@@ -161,6 +162,63 @@ def test_scaling_keeps_instances_that_were_not_shown_and_is_audited(cluster: Clu
         expect(tab.page.get_by_role("row").filter(has_text="unit.scale").first).to_contain_text("count 0")
 
 
+def test_a_rollout_that_ends_does_not_refuse_its_rollback_but_a_new_one_does(
+    cluster: Cluster, url: str, browser: Browser
+):
+    def update(word: str, *options: str) -> None:
+        text = service(word, settings=f"ExecStartPre=/bin/sh -c 'until test -e {gate}; do sleep 0.1; done'")
+        cluster.ok("unit", "update", str(cluster.write_unit("mail.service", text)), *options)
+
+    def ask_for_the_first() -> Locator:
+        return ask(tab.page, "Roll back", tab.page.locator("tbody tr").filter(has_text=first[:8]))
+
+    gate = cluster.home / "started"
+    cluster.submit("mail", service("first"))
+    cluster.start("mail")
+    first = cluster.ask("unit.versions", unit="mail")[0]["hash"]
+    gate.touch()
+    update("second")
+    with open_tab(browser, f"{url}#/units/mail.service?tab=file") as tab:
+        dialog = ask_for_the_first()
+        gate.unlink()
+        update("third", "--no-block")
+        button(dialog, "Roll back").click()
+        expect(dialog).to_contain_text(OUT_OF_DATE)
+        button(dialog, "Close").click()
+        ask_for_the_first()
+        gate.touch()
+        wait_until("its end", lambda: cluster.ask("unit.versions", unit="mail")[-1]["state"] == "current")
+        button(dialog, "Roll back").click()
+        expect(dialog).to_contain_text("The rollback has begun")
+
+
+def test_a_release_that_fails_does_not_refuse_a_restart_of_the_live_one(cluster: Cluster, url: str, browser: Browser):
+    gate = cluster.home / "fail"
+    deploy(cluster, "chat", service("first"))
+    crashing = service("second", settings=f"ExecStartPre=/bin/sh -c 'until test -e {gate}; do sleep 0.1; done; false'")
+    deploy(cluster, "chat", crashing, "--no-block")
+    with open_tab(browser, f"{url}#/apps/chat") as tab:
+        dialog = ask(tab.page, "Restart")
+        expect(dialog).to_contain_text("The services of release 1")
+        gate.touch()
+        wait_until("its failure", lambda: states(cluster, "chat")[-1] == "failed")
+        button(dialog, "Restart").click()
+        expect(dialog).to_contain_text("The restart of 1 unit has begun")
+
+
+def test_a_deadline_in_the_next_minute_is_not_shown_as_past(url: str, browser: Browser):
+    with open_tab(browser, url) as tab:
+        texts = tab.page.evaluate(
+            """async () => {
+                const script = document.querySelector("script[type=module]");
+                const { relative, since } = await import(new URL("core/format.js", script.src));
+                const now = Date.now() / 1000;
+                return [relative(now + 30), relative(now - 30), since(now + 30)];
+            }"""
+        )
+    assert re.fullmatch(r"in \d+ s, \d+ s ago, 0 s ago", ", ".join(texts))
+
+
 def test_a_drain_warns_first_and_keeps_the_focus(cluster: Cluster, url: str, browser: Browser):
     cluster.submit("stuck", service("stuck"))
     cluster.start("stuck")
@@ -231,4 +289,4 @@ def test_an_action_that_takes_over_20_seconds_ends_with_its_result(cluster: Clus
         expect(dialog).to_contain_text("The cluster has not answered yet")
         held[0].continue_()
         expect(dialog.locator(".notice.ok")).to_contain_text("The restart of 1 unit has begun")
-    assert [entry[3] for entry in audit(cluster) if entry[1] == "app.restart"] == ["done"]
+    assert [entry[3] for entry in audit(cluster) if entry[1] == "app.restart" and "slow" in entry[2]] == ["done"]

@@ -9,13 +9,14 @@ from typing import Any
 
 import pytest
 from msgspec import to_builtins
+from msgspec.structs import replace
 from playwright.sync_api import Browser, Page, Route, expect
 
 from fleet.storage.status import StorageStatus
 from fleet.troubles import ingress, units
 from fleet.troubles._incidents import of_site
 from fleet.troubles.survival import DomainSurvival, Obstacle, ObstacleKind, Survival
-from fleet.troubles.trouble import Troubles
+from fleet.troubles.trouble import Kind, Troubles
 from fleet.troubles.units import Copy
 
 from ...browser import chromium, open_tab
@@ -208,6 +209,28 @@ def test_a_consequence_shows_the_remedy_of_its_cause(browser: Browser, url: str)
         page.unroute_all(behavior="ignoreErrors")
 
 
+def test_a_draining_machine_with_a_problem_is_counted_once(browser: Browser, url: str) -> None:
+    def answer(route: Route) -> None:
+        command: Any = route.request.post_data_json
+        if command["verb"] == "troubles":
+            route.fulfill(json=to_builtins(Troubles([stalled])))
+        elif command["verb"] == "machine.page":
+            row = route.fetch().json()["rows"][0]
+            rows = [row | {"state": "draining"}, row | {"id": "2", "name": "m2"}]
+            route.fulfill(json={"rows": rows, "total": 2, "counts": {"draining": 1, "ready": 1}})
+        else:
+            route.fallback()
+
+    stalled = replace(units.unplaced(Copy("a.service", ""), ""), kind=Kind.MACHINE_PROBLEM, name="m1")
+    with open_tab(browser, f"{url}#/nothing") as tab:
+        page = tab.page
+        page.route("**/ui/v1/call", answer)
+        page.goto(f"{url}#/")
+        expect(page.locator(".trouble").first).to_be_visible()
+        expect(page.locator(".tile").filter(has_text="Machines")).to_have_text("Machines1 of 2 healthy1 draining")
+        page.unroute_all(behavior="ignoreErrors")
+
+
 @needs_haproxy
 def test_a_site_is_a_link_with_its_requests_above_the_folded_advice(browser: Browser, url: str, shop: Cluster) -> None:
     (folder := shop.home / "kiosk").mkdir()
@@ -287,7 +310,8 @@ def test_services_have_their_own_names_in_full(browser: Browser, url: str, width
             return
         command["arguments"]["name"] = "shop"
         status = route.fetch(post_data=command).json()
-        rows = [status["services"][0] | {"unit": f"{app}-{unit}"} for unit in units.values()]
+        row = status["services"][0]
+        rows = [row | {"unit": f"{app}-{unit}", "service": name.removesuffix(".timer")} for name, unit in units.items()]
         route.fulfill(json=status | {"app": app, "services": rows})
 
     with open_tab(browser, f"{url}#/nothing", width=width) as tab:
@@ -458,8 +482,8 @@ def test_five_thousand_machines_are_shown_a_page_at_a_time(browser: Browser, url
         page.unroute_all(behavior="ignoreErrors")
 
 
-def test_backups_are_unsafe_unless_the_host_says_otherwise(browser: Browser, url: str) -> None:
-    kinds = [{}, {"unsafe": "no room"}, {"unsafe": "", "dump": "db.service"}]
+def test_unsafe_backups_say_why(browser: Browser, url: str) -> None:
+    kinds = [{"unsafe": "", "is_complete": False}, {"unsafe": "no room"}, {"unsafe": "", "dump": "db.service"}]
 
     def answer(route: Route) -> None:
         if route.request.post_data_json["verb"] == "volume.backups":
@@ -470,6 +494,6 @@ def test_backups_are_unsafe_unless_the_host_says_otherwise(browser: Browser, url
     with open_tab(browser, url) as tab:
         tab.page.route("**/ui/v1/call", answer)
         tab.page.goto(f"{url}#/volumes/db")
-        expect(tab.page.get_by_text("Unsafe: ")).to_contain_text(["no room", "an earlier version"])
+        expect(tab.page.get_by_text("Unsafe: ")).to_contain_text(["no room", "some files could not be read"])
         expect(tab.page.get_by_role("row").filter(has_text="dump of db.service")).not_to_contain_text("Unsafe")
         tab.page.unroute_all(behavior="ignoreErrors")
