@@ -394,7 +394,7 @@ class StoredUnits(Mapping[str, StoredUnit]):
         changed = replace(stored, desired=Desired(desired), run=stored.run + again)
         return commands.put(key_of(UNITS, unit), dumped(changed)) if changed != stored else None
 
-    def launched(self, units: list[str]) -> list[str]:
+    def launched(self, units: Iterable[str]) -> list[str]:
         """Those of these units whose desired state is launched."""
         return [unit for unit in units if unit in self and self[unit].record.desired is Desired.LAUNCHED]
 

@@ -454,7 +454,7 @@ def app_restart(
 ) -> Answer:
     """Restart some or all services of an application with a rolling restart.
 
-    Jobs are not run again.
+    Dependencies restart first, and independent services together. Jobs are not run again.
     """
     from actors.operator.verbs.app_service import RESTART
 

@@ -1,12 +1,13 @@
 """Rolling restarts: which units are restarted next, so that no more of a group are down than it allows.
 
-A group is the instances of a template, or the other units that one command names.  Pure, as ``rollout.py`` is.
+A group is the instances of a template, a service of an application, or the other units that one command names.  Pure,
+as ``rollout.py`` is.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -16,10 +17,17 @@ from . import _replacement
 from ._replacement import LOOP_RESTARTS, Action, Old, Replacement
 from .census import Target, deadline_start
 
-#: :class:`RestartRecord` by template, or by the first of the other units.
+#: :class:`RestartRecord` by template, or by its first unit.
 RESTARTS = b"/_argosy/restarts/"
-#: The most units that one step restarts: they and their dependents are changed in one transaction.
+#: The most units of a group that one step restarts: they and their dependents are changed in one transaction.
 STEP_UNITS_MAX = 20
+
+
+class Service(Record, frozen=True):
+    """A service in the restart of an application."""
+
+    units: tuple[str, ...]  # its started instances, which take turns
+    after: tuple[str, ...] = ()  # the services that must be back before its turn comes
 
 
 class RestartRecord(Record, frozen=True):
@@ -31,6 +39,7 @@ class RestartRecord(Record, frozen=True):
     failure: str = ""  # why nothing more is restarted
     is_alone: bool = False  # the units that require them are not restarted with them
     starts_first: tuple[str, ...] = ()  # the units whose new runs start before their previous ones stop
+    services: dict[str, Service] = {}  # by part; without any, its units are one group
 
     @property
     def units(self) -> list[str]:
@@ -45,6 +54,15 @@ class Member(NamedTuple):
     state: Target
 
 
+class Group(NamedTuple):
+    """Units that take turns, with the terms from their file."""
+
+    members: Mapping[str, Member]
+    unavailable: int  # how many may be down
+    deadline: float  # the seconds to wait for progress
+    monitor: float
+
+
 class Step(NamedTuple):
     """The units to restart, and the record afterwards; None once all are healthy again."""
 
@@ -52,23 +70,66 @@ class Step(NamedTuple):
     restart: tuple[str, ...] = ()
 
 
-def step(
-    record: RestartRecord,
-    group: Mapping[str, Member],
-    unavailable: int,
-    deadline: float,
-    now: float,
-    monitor: float = 0.0,
-) -> Step:
-    """Decide what comes next.  ``unavailable``: how many may be down; ``deadline``: seconds to wait for progress.
+def step_in_order(record: RestartRecord, group_of: Callable[[Sequence[str]], Group], now: float) -> Step:
+    """Decide what comes next for several services.  ``group_of`` describes some units of one service.
+
+    Each takes its own :func:`step` once those before it are back.  The first failure stops them all, as in a release.
+    """
+    unfinished = set(record.units)
+    added = unfinished.difference(*(service.units for service in record.services.values()))  # by another command
+    services = record.services | {"": Service(tuple(sorted(added)))}
+    groups = {name: group_of(one.units) for name, one in services.items() if not unfinished.isdisjoint(one.units)}
+    shares = {name: _share(record, group) for name, group in groups.items()}
+    away = {name for name, share in shares.items() if not _is_back(share, groups[name])}
+    left: list[RestartRecord] = []
+    chosen: list[str] = []
+    for name, share in shares.items():
+        is_due = away.isdisjoint(services[name].after) and len(chosen) < STEP_UNITS_MAX
+        if not is_due:
+            left.append(replace(share, restarted=()))
+        after, units = step(share if is_due else replace(share, waiting={}), groups[name], now)
+        if after is not None and after.failure:
+            return Step(replace(_joined(record, list(shares.values())), since=after.since, failure=after.failure))
+        left.append(after or RestartRecord({}, (), now if share.restarted else record.since))
+        chosen += units
+    joined = _joined(record, left)
+    return Step(joined if joined.units else None, tuple(chosen))
+
+
+def _share(record: RestartRecord, group: Group) -> RestartRecord:
+    """Return what a restart has left to do in one of its groups."""
+    members = group.members
+    waiting = {unit: member.run for unit, member in members.items() if record.waiting.get(unit) == member.run}
+    return RestartRecord(waiting, tuple(unit for unit in record.restarted if unit in members), record.since)
+
+
+def _joined(record: RestartRecord, shares: Sequence[RestartRecord]) -> RestartRecord:
+    """Return the record that has only these shares left to do."""
+    return replace(
+        record,
+        waiting={unit: run for share in shares for unit, run in share.waiting.items()},
+        restarted=tuple(sorted(unit for share in shares for unit in share.restarted)),
+        since=max((share.since for share in shares), default=record.since),
+    )
+
+
+def _is_back(share: RestartRecord, group: Group) -> bool:
+    """Return whether all units are ready again, and have either stayed up briefly or kept their previous runs."""
+    states = (group.members[unit].state for unit in share.restarted)
+    return not share.waiting and all(state.well and (state.is_on_trial or not state.is_young) for state in states)
+
+
+def step(record: RestartRecord, group: Group, now: float) -> Step:
+    """Decide what comes next for one group.
 
     A unit that was stopped, restarted or changed by somebody else is left alone.  One that is down already is restarted
     at once, because it serves nobody.  The next unit follows as soon as one is ready, but the restart ends only when
     all have stayed so for ``monitor`` seconds.
     """
-    waiting = {unit: run for unit, run in record.waiting.items() if unit in group and group[unit].run == run}
-    down = {unit: member.state for unit, member in group.items() if not member.state.well}
-    steps = {unit: _follow(monitor, group[unit].state, now) for unit in record.restarted if unit in group}
+    members, unavailable, deadline, monitor = group
+    waiting = {unit: run for unit, run in record.waiting.items() if unit in members and members[unit].run == run}
+    down = {unit: member.state for unit, member in members.items() if not member.state.well}
+    steps = {unit: _follow(monitor, members[unit].state, now) for unit in record.restarted if unit in members}
     restarted = tuple(unit for unit, taken in steps.items() if taken.action is not Action.FINISH)
     if not waiting and not restarted:
         return Step(None)

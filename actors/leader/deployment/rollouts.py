@@ -271,7 +271,7 @@ class Rollouts(IndexedActor):
     def _advance_restarts(self) -> Transaction | None:
         """Return the next step of a rolling restart, or the deletion of a restart whose units are all gone.
 
-        A restart waits while a rollout of the same name is in progress. The result is None if there is nothing to do.
+        The result is None if there is nothing to do.
         """
         units = self.items(UNITS)
         for key, item in self.items(RESTARTS).items():
@@ -282,9 +282,8 @@ class Rollouts(IndexedActor):
             return None
         now = self._ports.clock.wall()
         steps = (
-            restarts.advance(name, item, self.stored, self._unit_state, now)
+            restarts.advance(name, item, self.stored, self._unit_state, self._under_way, now)
             for name, item in active.items()
-            if name not in self._under_way
         )
         return next(filter(None, steps), None)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 import msgspec
@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from brain import commands
 from brain.store import prefix_end
 from fleet._url_passwords import without_password
-from fleet.apps import _setup_jobs, _way_forward, maintenance, release_backups, remembered, way_back
+from fleet.apps import _setup_jobs, _way_forward, maintenance, release_backups, remembered, restart_order, way_back
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.apps.records import (
     APPS,
@@ -21,6 +21,7 @@ from fleet.apps.records import (
     AppRecord,
     BackupSchedule,
     Deployment,
+    Part,
     Phase,
     Release,
     release_key,
@@ -31,8 +32,11 @@ from fleet.apps.remembered import REMEMBERED, REMEMBERED_MAX
 from fleet.backups import tasks
 from fleet.backups import volume_backups as backups
 from fleet.conflicts import Kind, Request
+from fleet.deploy.restart import Service
 from fleet.records import UNITS, Desired, key_of, name_in
 from fleet.unitfile import names
+from fleet.version import ORDERS_RESTARTS
+from fleet.volumes import databases
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....leader.scheduling.inventory import volume_operations
@@ -73,7 +77,7 @@ from ...verbs.unit import ChangeArguments
 from ..security import secrets
 from ..unit._resuming import catch_up_since, require_effect
 from ..unit.listings import rows, rows_in_turns
-from ..unit.restarts import restart_rolling
+from ..unit.restarts import OfApplication, restart_rolling
 from ..unit.units import destroy
 from ..volume import volume_storage, volumes
 from .app_maintenance import open_entrances
@@ -352,7 +356,7 @@ def _of_clone[Row: AppRow](fleet: FleetMirror, row: Row) -> Row:
 
 
 async def restart(call: Call, args: RestartAllArguments) -> list[UnitRow]:
-    """Restart the services that are started, instance by instance; jobs are not run again."""
+    """Restart the services that are started, in the order of a release; jobs are not run again."""
     everything = RestartArguments(
         args.name, args.within, args.no_block, awaits_starts=args.awaits_starts, sent_s_ago=args.sent_s_ago
     )
@@ -389,16 +393,24 @@ async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
         )
         await fleet.catch_up(UNITS, revision)
     if others := [unit for unit in units if unit not in everywhere]:
-        await restart_rolling(
-            call,
-            ChangeArguments(
-                others, args.within, args.no_block, awaits_starts=args.awaits_starts, sent_s_ago=args.sent_s_ago
-            ),
-            is_alone=True,
-            application=name,
-            stops_first=args.stop_first,
+        change = ChangeArguments(
+            others, args.within, args.no_block, awaits_starts=args.awaits_starts, sent_s_ago=args.sent_s_ago
         )
+        services = _restart_order(fleet, name, parts, {part: started([part]) for part in parts}, others)
+        await restart_rolling(call, change, OfApplication(name, args.stop_first, services))
     return rows(fleet, units)
+
+
+def _restart_order(
+    fleet: FleetMirror, name: str, parts: Mapping[str, Part], started: Mapping[str, list[str]], chosen: list[str]
+) -> dict[str, Service]:
+    """Return the order of the started parts; nothing if the chosen units need none, or if a leader may not know it."""
+    if len({names.parse(unit).template or unit for unit in chosen}) < 2 or fleet.lacking(ORDERS_RESTARTS):
+        return {}
+    started = {part: units for part, units in started.items() if units}
+    specs = {part: fleet.stored_units().spec(units[0]) for part, units in started.items()}
+    known = {part for part, spec in specs.items() if spec is not None and databases.written(spec)}
+    return restart_order.services_of(parts, unit_states(fleet).seen(name, parts), started, known)
 
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:

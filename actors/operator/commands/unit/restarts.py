@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
 from msgspec.structs import replace
 
 from brain import commands
 from brain.commands import Compare, Operation
 from fleet.conflicts import Kind, Request
-from fleet.deploy.restart import RESTARTS, RestartRecord
+from fleet.deploy.restart import RESTARTS, RestartRecord, Service
 from fleet.records import key_of
 from fleet.unitfile import names
 from fleet.wording import first_of
@@ -35,32 +38,38 @@ from .listings import rows_in_turns
 TEMPLATES_MAX = 100
 
 
-async def restart_rolling(
-    call: Call, args: ChangeArguments, is_alone: bool = False, application: str = "", stops_first: bool = False
-) -> list[UnitRow]:
+@dataclass(frozen=True, slots=True)
+class OfApplication:
+    """What ``app restart`` adds to a rolling restart. It restarts no units but those that it names."""
+
+    name: str
+    stops_first: bool
+    #: The order of the started services. Without it, the units are grouped as by ``unit restart``.
+    services: Mapping[str, Service] = field(default_factory=dict)
+
+
+async def restart_rolling(call: Call, args: ChangeArguments, app: OfApplication | None = None) -> list[UnitRow]:
     """Restart units, as few at a time as MaxUnavailable= says, and wait until all are healthy again."""
     if args.sent_s_ago:
-        groups = await _find_begun(call, args)
+        groups = await _find_begun(call, args, app)
     else:
-        groups = await _order(call, args, is_alone, application, stops_first)
+        groups = await _order(call, args, app)
     if not args.no_block:
         await _await_end(call, groups, args)
     return await rows_in_turns(call, (unit for units in groups.values() for unit in units if call.fleet.unit(unit)))
 
 
-async def _find_begun(call: Call, args: ChangeArguments) -> dict[str, list[str]]:
+async def _find_begun(call: Call, args: ChangeArguments, app: OfApplication | None) -> dict[str, list[str]]:
     """Return the groups of a restart that a lost host has begun. Those that have succeeded have no record."""
     fleet = call.fleet
     sent_at = await catch_up_since(call, args.sent_s_ago)
-    groups = _groups(fleet, await unit_names(call, args.units, paths=True))
+    groups = _by_record(_groups(fleet, await unit_names(call, args.units, paths=True)), app)
     pending = {unit for record in _records(fleet, groups) if record.since >= sent_at for unit in record.units}
     require_restarted(fleet, [unit for units in groups.values() for unit in units if unit not in pending], sent_at)
     return groups
 
 
-async def _order(
-    call: Call, args: ChangeArguments, is_alone: bool, application: str, stops_first: bool
-) -> dict[str, list[str]]:
+async def _order(call: Call, args: ChangeArguments, app: OfApplication | None) -> dict[str, list[str]]:
     """Begin the restarts, and return their groups."""
     fleet = call.fleet
     for _ in range(EDIT_TRIES):
@@ -68,14 +77,11 @@ async def _order(
         await call.actor.events_taken()
         groups = _groups(fleet, await unit_names(call, args.units, paths=True))
         await refuse_storage_units(call, groups)
-        starts_first = (
-            await _starting_first(call, application, groups) if application and not stops_first else set[str]()
-        )
+        starts_first = await _starting_first(call, app.name, groups) if app and not app.stops_first else set[str]()
         owners = {*groups, *(unit for units in groups.values() for unit in units)}
-        admission = admit(
-            call, Request(Kind.RESTART, (application,) if application else (), units=tuple(sorted(owners)))
-        )
-        guards, steps = _begin(fleet, groups, call.wall(), is_alone, starts_first)
+        admission = admit(call, Request(Kind.RESTART, (app.name,) if app else (), units=tuple(sorted(owners))))
+        groups = _by_record(groups, app)
+        guards, steps = _begin(fleet, groups, call.wall(), app, starts_first)
         if revision := await call.transaction([*guards, *admission.guards], [*steps, *admission.steps]):
             break
     else:
@@ -107,6 +113,17 @@ def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
     return {template or units[0]: units for template, units in groups.items()}
 
 
+def _by_record(groups: dict[str, list[str]], app: OfApplication | None) -> dict[str, list[str]]:
+    """Join the groups of an ordered restart, which has one record.
+
+    That never has the name of a template, so a leader that ignores the order still restarts all its units, one by one.
+    """
+    if app is None or not app.services:
+        return groups
+    units = sorted(unit for units in groups.values() for unit in units)
+    return {units[0]: units}
+
+
 async def _starting_first(call: Call, application: str, groups: dict[str, list[str]]) -> set[str]:
     """Return the units of an application whose new runs start before their previous ones stop."""
     known = call.fleet.stored_units()
@@ -131,7 +148,7 @@ def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) 
 
 
 def _begin(
-    fleet: FleetMirror, groups: dict[str, list[str]], now: float, is_alone: bool, starts_first: set[str]
+    fleet: FleetMirror, groups: dict[str, list[str]], now: float, app: OfApplication | None, starts_first: set[str]
 ) -> tuple[list[Compare], list[Operation]]:
     """The transaction that begins the restarts; one that is under way gets the further units."""
     known = fleet.stored_units()
@@ -142,27 +159,36 @@ def _begin(
         active = fleet.find(RestartRecord, RESTARTS, name)
         record = RestartRecord({unit: known[unit].record.run_id for unit in units}, (), round(now, 3))
         overlapping = starts_first.intersection(units)
+        services = dict(app.services) if app else {}
         if active is not None and not active.failure:
             overlapping.update(unit for unit in active.starts_first if unit not in record.waiting)
             restarted = tuple(unit for unit in active.restarted if unit not in record.waiting)
             record = RestartRecord(active.waiting | record.waiting, restarted, record.since)
+            services = services or active.services
+        record = replace(record, is_alone=app is not None, starts_first=tuple(sorted(overlapping)), services=services)
         guards.append(commands.modified_at(key, fleet.items(RESTARTS)[key].mod if active is not None else 0))
-        steps.append(
-            commands.put(key, replace(record, is_alone=is_alone, starts_first=tuple(sorted(overlapping))).dump())
-        )
+        steps.append(commands.put(key, record.dump()))
     return guards, steps
 
 
 async def _await_end(call: Call, groups: dict[str, list[str]], args: ChangeArguments) -> None:
     """Wait until the restarts have ended. The leader fails one whose unit misses its deadline."""
     fleet = call.fleet
-    while not await call.until(lambda: _is_over(fleet, groups) or None, args.within):
+    seconds = args.within
+    while not await call.until(lambda: _is_over(fleet, groups) or None, seconds):
         records = _records(fleet, groups)
         if not records:
             return
         restarted = [unit for record in records for unit in record.restarted]
-        if not (args.awaits_starts and args.within > 0 and is_any_under_way(fleet, restarted)):
+        seconds = args.within if is_any_under_way(fleet, restarted) else _patience_left(call, records, args.within)
+        if not args.awaits_starts or seconds <= 0:
             raise ReplicaError(TIMED_OUT, await _why_not(call, records[0]))
+
+
+def _patience_left(call: Call, records: list[RestartRecord], within: float) -> float:
+    """Return the seconds until the restart of an application has made no progress for ``within`` seconds."""
+    progress = max((record.since for record in records if record.is_alone), default=0.0)
+    return round(min(progress + within - call.wall(), within), 3)
 
 
 def _records(fleet: FleetMirror, groups: dict[str, list[str]]) -> list[RestartRecord]:
@@ -178,7 +204,8 @@ def _is_over(fleet: FleetMirror, groups: dict[str, list[str]]) -> bool:
 
 
 async def _why_not(call: Call, record: RestartRecord) -> str:
-    first = record.restarted[:1]
+    runs = unit_states(call.fleet).seen("", record.restarted)
+    first = sorted(record.restarted, key=lambda unit: runs[unit].is_up(unit))[:1]
     now = "".join(await in_short(call, first)) or "waiting for other instances to be healthy"
     for unit, seen in unit_states(call.fleet).seen("", first).items():
         if unit in seen.runs and seen.runs[unit].state.signaled_at is not None:

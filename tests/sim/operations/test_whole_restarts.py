@@ -1,0 +1,71 @@
+"""What visitors and the client see of the restart of a whole application."""
+
+from __future__ import annotations
+
+import pytest
+
+from cli.session import FAILED
+
+from .sites import APP, DATABASE
+from .table import TABLE
+from .test_lost_hosts import _lose_link
+from .trial import open_trial
+from .visitors import Result
+
+
+@pytest.fixture
+def trial(request, tmp_path):
+    with open_trial(TABLE[f"restart-{getattr(request, 'param', 'proxy')}-no_fault"], tmp_path) as trial:
+        trial.begin()
+        yield trial
+
+
+def _starts(trial):
+    return [program for program in trial.programs.all if program.began >= trial.began]
+
+
+def _failures(trial):
+    return [request.why for request in trial.visitors.requests if request.result is Result.FAILED]
+
+
+@pytest.mark.parametrize("trial", ["proxy", "readme", "fragile", "replicas"], indirect=True)
+def test_the_database_goes_first_and_no_request_fails(trial):
+    trial.command("app", "restart", APP).require_success()
+    trial.world.run(5)
+    database, *others = _starts(trial)
+    assert database.service.name == DATABASE and all(other.began >= database.ready_at for other in others)
+    assert trial.works() and not set(trial.old_programs).intersection(trial.programs.running())
+    assert not _failures(trial), trial.describe()
+
+
+def test_the_order_outlives_the_link_of_its_command(trial, monkeypatch):
+    _lose_link(trial, monkeypatch, gap_s=8)
+    trial.command("app", "restart", APP).require_success()
+    names = [program.service.name for program in _starts(trial)]
+    assert names[0] == DATABASE and sorted(names[1:3]) == ["web", "worker"] and names[3:] == ["nginx"]
+    assert trial.works()
+
+
+def test_a_crash_soon_after_progress_is_no_reason_to_time_out(trial):
+    def delay(program):
+        if program.service.name == DATABASE:
+            program.ready_at = program.began + 40
+        elif program.service.name == "web":
+            program.ready_at = program.began + 30
+            if [one.service for one in _starts(trial) if one is not program].count(program.service) == 0:
+                trial.world.call_later(1, program.exit)
+
+    trial.programs.observers.append(delay)
+    trial.command("app", "restart", APP).require_success()
+    assert trial.works()
+
+
+@pytest.mark.parametrize("trial", ["fragile"], indirect=True)
+def test_a_service_that_fails_keeps_its_old_container_and_is_named(trial):
+    trial.programs.observers.append(
+        lambda program: program.service.name == "app" and trial.world.call_later(1, program.exit)
+    )
+    report = trial.command("app", "restart", APP)
+    assert report.status == FAILED and "not restarted: shop-app.service" in report.output, report.output
+    trial.world.run(15)
+    assert trial.works() and not _failures(trial)
