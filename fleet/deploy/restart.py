@@ -7,7 +7,7 @@ as ``rollout.py`` is.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -28,6 +28,7 @@ class Service(Record, frozen=True):
 
     units: tuple[str, ...]  # its started instances, which take turns
     after: tuple[str, ...] = ()  # the services that must be back before its turn comes
+    has_visitors: bool = False  # it has a route, or one needs it
 
 
 class RestartRecord(Record, frozen=True):
@@ -70,10 +71,13 @@ class Step(NamedTuple):
     restart: tuple[str, ...] = ()
 
 
-def step_in_order(record: RestartRecord, group_of: Callable[[Sequence[str]], Group], now: float) -> Step:
+def step_in_order(
+    record: RestartRecord, group_of: Callable[[Sequence[str]], Group], pausing: Collection[str], now: float
+) -> Step:
     """Decide what comes next for several services.  ``group_of`` describes some units of one service.
 
     Each takes its own :func:`step` once those before it are back.  The first failure stops them all, as in a release.
+    ``pausing`` has the units for which the ingress holds visitors, or has just done so.
     """
     unfinished = set(record.units)
     added = unfinished.difference(*(service.units for service in record.services.values()))  # by another command
@@ -81,10 +85,11 @@ def step_in_order(record: RestartRecord, group_of: Callable[[Sequence[str]], Gro
     groups = {name: group_of(one.units) for name, one in services.items() if not unfinished.isdisjoint(one.units)}
     shares = {name: _share(record, group) for name, group in groups.items()}
     away = {name for name, share in shares.items() if not _is_back(share, groups[name])}
+    deferred = _deferred(record, groups, pausing)
     left: list[RestartRecord] = []
     chosen: list[str] = []
     for name, share in shares.items():
-        is_due = away.isdisjoint(services[name].after) and len(chosen) < STEP_UNITS_MAX
+        is_due = away.isdisjoint(services[name].after) and name not in deferred and len(chosen) < STEP_UNITS_MAX
         if not is_due:
             left.append(replace(share, restarted=()))
         after, units = step(share if is_due else replace(share, waiting={}), groups[name], now)
@@ -94,6 +99,24 @@ def step_in_order(record: RestartRecord, group_of: Callable[[Sequence[str]], Gro
         chosen += units
     joined = _joined(record, left)
     return Step(joined if joined.units else None, tuple(chosen))
+
+
+def _deferred(record: RestartRecord, groups: Mapping[str, Group], pausing: Collection[str]) -> set[str]:
+    """Return the services that must not stop until the held visitors are answered, because their waits would add up.
+
+    There are none if the visitors also wait for a unit that is down before its turn.
+    """
+    if not any(unit in pausing for service in record.services.values() for unit in service.units):
+        return set()
+    overlapping = set(record.starts_first)
+    deferred = set()
+    for name in (name for name, service in record.services.items() if service.has_visitors and name in groups):
+        waiting = {unit: member for unit, member in groups[name].members.items() if unit in record.waiting}
+        if not all(member.state.well for member in waiting.values()):
+            return set()
+        if not overlapping.issuperset(waiting):
+            deferred.add(name)
+    return deferred
 
 
 def _share(record: RestartRecord, group: Group) -> RestartRecord:

@@ -9,6 +9,7 @@ See docs/decisions/ingress.md#a-planned-stop-pauses-the-routes-that-need-it.
 from __future__ import annotations
 
 from ..records import Record, StateRecord
+from ..withdrawal import DELAY_S
 from .records import INGRESS
 
 #: :class:`Pause` by the awaited unit.  An ingress confirms it like a withdrawal, with its revision as the number.
@@ -56,6 +57,10 @@ class Pause(Record, frozen=True):
     def is_about(self, state: StateRecord) -> bool:
         """Return whether a state belongs to the run whose stop has begun this pause."""
         return state.fence == self.fence and self.run in (None, state.run_id)
+
+    def is_active(self, now: float) -> bool:
+        """Return whether it holds requests, or those that it has held may not have been answered yet."""
+        return not self.has_resumed or abs(now - self.since) < DELAY_S + IN_FLIGHT_S
 
 
 def under_other_name(unit: str) -> str:

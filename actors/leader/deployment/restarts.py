@@ -23,17 +23,24 @@ from ..leader_actor import Transaction
 
 
 def advance(
-    name: str, item: Item, stored: StoredUnits, state_of: Callable[[str], Target], rollouts: Collection[str], now: float
+    name: str,
+    item: Item,
+    stored: StoredUnits,
+    state_of: Callable[[str], Target],
+    rollouts: Collection[str],
+    pausing: Collection[str],
+    now: float,
 ) -> Transaction | None:
     """The next step of the rolling restart in ``item``; None while there is nothing to write.
 
     It waits while one of the ``rollouts`` in progress has its name, or that of a service that it is not done with.
+    ``pausing`` has the units for which visitors are held.
     """
     record = RestartRecord.load(item.value)
     owners = (template_of(unit) or unit for unit in record.units) if record.services else [name]
     if any(owner in rollouts for owner in owners):
         return None
-    after, chosen = _step(name, record, stored, state_of, round(now, 3))
+    after, chosen = _step(name, record, stored, state_of, pausing, round(now, 3))
     if after == record:
         return None
     changed = list(chosen) if record.is_alone else _with_dependents(stored, list(chosen))
@@ -54,7 +61,14 @@ def advance(
     return [commands.modified_at(key, item.mod), *map(stored.guard, records)], steps
 
 
-def _step(name: str, record: RestartRecord, stored: StoredUnits, state_of: Callable[[str], Target], now: float) -> Step:
+def _step(
+    name: str,
+    record: RestartRecord,
+    stored: StoredUnits,
+    state_of: Callable[[str], Target],
+    pausing: Collection[str],
+    now: float,
+) -> Step:
     """Decide the next step for the services of an application, the instances of a template, or some other units."""
 
     def group_of(units: Sequence[str], named: Sequence[str] = ()) -> Group:
@@ -65,7 +79,7 @@ def _step(name: str, record: RestartRecord, stored: StoredUnits, state_of: Calla
         return Group(members, specs[0].unavailable_of(len(members)) if specs else 1, policy.deadline, policy.monitor)
 
     if record.services:
-        return restart.step_in_order(record, group_of, now)
+        return restart.step_in_order(record, group_of, pausing, now)
     if names.parse(name).is_template:
         return restart.step(record, group_of(stored.instances(name), record.units), now)
     return restart.step(record, group_of(record.units)._replace(unavailable=1), now)

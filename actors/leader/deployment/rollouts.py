@@ -24,6 +24,7 @@ from fleet.deploy.census import Census, Target
 from fleet.deploy.migrations import Migrations
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from fleet.deploy.rollout import surge_names
+from fleet.ingress.pauses import PAUSES, Pause
 from fleet.records import (
     ALIVE,
     DONE,
@@ -195,6 +196,10 @@ class Rollouts(IndexedActor):
         """
         if not self.is_busy:
             self._unplaced = {}
+        if any(_restart_record(item.value).services for item in self._active_restarts().values()):
+            self.follow(PAUSES, True)  # Only these restarts need it. It is kept until the term ends.
+            if not self.is_mirrored:
+                return Round()
         cleanup = self._forget_destroyed() if self._may_have_orphans else None
         self._may_have_orphans = cleanup is not None
         self.gather_s = DEBOUNCE_S
@@ -281,8 +286,10 @@ class Rollouts(IndexedActor):
         if not active:
             return None
         now = self._ports.clock.wall()
+        pauses = self.items(PAUSES).items()
+        pausing = {name_in(PAUSES, key) for key, item in pauses if Pause.load(item.value).is_active(now)}
         steps = (
-            restarts.advance(name, item, self.stored, self._unit_state, self._under_way, now)
+            restarts.advance(name, item, self.stored, self._unit_state, self._under_way, pausing, now)
             for name, item in active.items()
         )
         return next(filter(None, steps), None)

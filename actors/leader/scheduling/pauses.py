@@ -24,7 +24,7 @@ from fleet.steering.dns import public_addresses
 from fleet.steering.records import HOLDER, Holder
 from fleet.unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
 from fleet.unitfile.spec import UnitSpec
-from fleet.withdrawal import CONFIRM_S_MAX, DELAY_S
+from fleet.withdrawal import CONFIRM_S_MAX
 
 from ..leader_actor import Transaction
 from ._routes_needing import Need, clients_of, need_of, routed_clients, routed_units, service_name
@@ -200,11 +200,7 @@ def upkeep(view: View, refused: Container[str], begun: Container[str] = ()) -> I
 def _active(view: View) -> Iterator[tuple[str, Pause]]:
     """Yield each unit whose pause holds requests, or has just done so."""
     pauses = ((name_in(PAUSES, key), Pause.load(item.value)) for key, item in view.items(PAUSES).items())
-    return ((unit, pause) for unit, pause in pauses if not pause.has_resumed or _is_recent(view, pause))
-
-
-def _is_recent(view: View, pause: Pause) -> bool:
-    return abs(view.now - pause.since) < DELAY_S + IN_FLIGHT_S
+    return ((unit, pause) for unit, pause in pauses if pause.is_active(view.now))
 
 
 def needs_ingress(view: View, machine: str) -> bool:
@@ -302,7 +298,7 @@ def _after_resuming(view: View, key: bytes, spec: UnitSpec, pause: Pause) -> lis
         if pause.failing or not pause.back_since:
             return [commands.put(key, replace(pause, failing=(), back_since=round(view.now, 3)).dump())]
         is_watched = _is_deploying(view, spec) if pause.is_spent else age_s < spec.update.monitor
-        return [] if is_watched or _is_recent(view, pause) else [commands.delete(key)]
+        return [] if is_watched or pause.is_active(view.now) else [commands.delete(key)]
     is_renewed = bool(pause.back_since) and abs(view.now - pause.back_since) >= HOLD_S
     if is_renewed or not pause.is_spent:
         extra_s = 0.0 if is_renewed else pause.extra_s

@@ -41,22 +41,10 @@ def begin(shop: Composed) -> None:
     shop.fleet.do("app.restart", name="shop", no_block=True)
 
 
-def finish(shop: Composed, seconds: float = 60.0) -> str:
+def finish(shop: Composed) -> str:
     """Return why the restart has failed, if it has."""
-    shop.stage.wait(lambda: all(record.failure for record in records(shop)), seconds)
+    shop.stage.wait(lambda: all(record.failure for record in records(shop)), 60)
     return "".join(record.failure for record in records(shop))
-
-
-def test_thirty_services_take_fifteen_seconds(shop: Composed) -> None:
-    shop.check_s = 0.1
-    workers = {f"job{number}": client_of("store") for number in range(29)}
-    assert not shop.up({"store": CHECKED} | workers)
-    began = shop.world.now
-    begin(shop)
-    assert not finish(shop, 100)
-    print("TOOK", shop.world.now - began)
-    assert shop.world.now - began <= 15
-    assert shop.started[:2] == ["store", "store healthy"] and sorted(shop.started[2:]) == sorted(workers)
 
 
 def test_the_next_leader_keeps_the_order(shop: Composed) -> None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from cli.session import FAILED
 
-from .sites import APP, DATABASE
+from .sites import APP, DATABASE, Service, Site
 from .table import TABLE
 from .test_lost_hosts import _lose_link
 from .trial import open_trial
@@ -28,8 +30,21 @@ def _failures(trial):
     return [request.why for request in trial.visitors.requests if request.result is Result.FAILED]
 
 
-@pytest.mark.parametrize("trial", ["proxy", "readme", "fragile", "replicas"], indirect=True)
-def test_the_database_goes_first_and_no_request_fails(trial):
+def test_thirty_services_take_fifteen_seconds(tmp_path):
+    store = Service("store", start_s=0.0, keys={"healthcheck": {"test": ["CMD", "check"], "interval": "500ms"}})
+    keys = {"depends_on": {"store": {"condition": "service_healthy"}}}
+    clients = [Service(f"client{number}", start_s=0.0, keys=keys) for number in range(29)]
+    case = replace(TABLE["restart-worker-no_fault"], site=Site("thirty", (*clients, store), main="store"))
+    with open_trial(case, tmp_path) as trial:
+        trial.begin()
+        trial.command("app", "restart", APP).require_success()
+        print("TOOK", trial.world.now - trial.began, [round(p.began - trial.began, 1) for p in _starts(trial)])
+        assert trial.world.now - trial.began <= 15
+        assert _starts(trial)[0].service is store and len(_starts(trial)) == 30
+
+
+@pytest.mark.parametrize("trial", ["readme"], indirect=True)
+def test_a_known_database_goes_first_without_depends_on(trial):
     trial.command("app", "restart", APP).require_success()
     trial.world.run(5)
     database, *others = _starts(trial)
@@ -38,12 +53,24 @@ def test_the_database_goes_first_and_no_request_fails(trial):
     assert not _failures(trial), trial.describe()
 
 
-def test_the_order_outlives_the_link_of_its_command(trial, monkeypatch):
+def test_slow_starts_keep_their_order_and_fail_no_request_although_the_link_is_lost(trial, monkeypatch):
+    trial.programs.observers.append(lambda program: setattr(program, "ready_at", program.began + 40))
     _lose_link(trial, monkeypatch, gap_s=8)
     trial.command("app", "restart", APP).require_success()
     names = [program.service.name for program in _starts(trial)]
     assert names[0] == DATABASE and sorted(names[1:3]) == ["web", "worker"] and names[3:] == ["nginx"]
-    assert trial.works()
+    assert trial.works() and not _failures(trial), trial.describe()
+
+
+def test_a_service_that_exits_with_its_database_does_not_wait_for_the_end_of_the_hold(tmp_path):
+    case = TABLE["restart-proxy-no_fault"]
+    services = tuple(replace(service, restarts=False) for service in case.site.services)
+    with open_trial(replace(case, site=replace(case.site, services=services)), tmp_path) as trial:
+        trial.begin()
+        [nginx] = trial.programs.running("nginx")
+        trial.programs.observers.append(lambda program: program.service.name == DATABASE and nginx.exit())
+        trial.command("app", "restart", APP).require_success()
+        assert trial.works() and not _failures(trial), trial.describe()
 
 
 def test_a_crash_soon_after_progress_is_no_reason_to_time_out(trial):

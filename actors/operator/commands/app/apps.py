@@ -36,7 +36,6 @@ from fleet.deploy.restart import Service
 from fleet.records import UNITS, Desired, key_of, name_in
 from fleet.unitfile import names
 from fleet.version import ORDERS_RESTARTS
-from fleet.volumes import databases
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....leader.scheduling.inventory import volume_operations
@@ -408,9 +407,9 @@ def _restart_order(
     if len({names.parse(unit).template or unit for unit in chosen}) < 2 or fleet.lacking(ORDERS_RESTARTS):
         return {}
     started = {part: units for part, units in started.items() if units}
-    specs = {part: fleet.stored_units().spec(units[0]) for part, units in started.items()}
-    known = {part for part, spec in specs.items() if spec is not None and databases.written(spec)}
-    return restart_order.services_of(parts, unit_states(fleet).seen(name, parts), started, known)
+    stored = fleet.stored_units()
+    specs = {part: spec for part, units in started.items() if (spec := stored.spec(units[0])) is not None}
+    return restart_order.services_of(parts, unit_states(fleet).seen(name, parts), started, specs)
 
 
 async def remove(call: Call, args: RemoveArguments) -> Removed:
