@@ -8,6 +8,7 @@ import pytest
 
 from cli.session import FAILED
 
+from .programs import Programs
 from .sites import APP, DATABASE, Service, Site
 from .table import TABLE
 from .test_lost_hosts import _lose_link
@@ -30,15 +31,15 @@ def _failures(trial):
     return [request.why for request in trial.visitors.requests if request.result is Result.FAILED]
 
 
-def test_thirty_services_take_fifteen_seconds(tmp_path):
-    store = Service("store", start_s=0.0, keys={"healthcheck": {"test": ["CMD", "check"], "interval": "500ms"}})
+def test_thirty_services_take_fifteen_seconds(tmp_path, monkeypatch):
+    monkeypatch.setattr(Programs, "check_s", 0.5)
+    store = Service("store", has_check=True, start_s=0.0)
     keys = {"depends_on": {"store": {"condition": "service_healthy"}}}
     clients = [Service(f"client{number}", start_s=0.0, keys=keys) for number in range(29)]
     case = replace(TABLE["restart-worker-no_fault"], site=Site("thirty", (*clients, store), main="store"))
     with open_trial(case, tmp_path) as trial:
         trial.begin()
         trial.command("app", "restart", APP).require_success()
-        print("TOOK", trial.world.now - trial.began, [round(p.began - trial.began, 1) for p in _starts(trial)])
         assert trial.world.now - trial.began <= 15
         assert _starts(trial)[0].service is store and len(_starts(trial)) == 30
 
