@@ -61,6 +61,13 @@ def advance(
     return [commands.modified_at(key, item.mod), *map(stored.guard, records)], steps
 
 
+def monitoring_left(record: RestartRecord, stored: StoredUnits, state_of: Callable[[str], Target], now: float) -> float:
+    """Return the seconds until a restart in order can end, if it has restarted all its units, or else 0."""
+    units = stored.launched(record.restarted) if record.services and not record.waiting else []
+    ends = (state_of(unit).since + spec.update.monitor for unit in units if (spec := stored.spec(unit)) is not None)
+    return max(0.0, max(ends, default=0.0) - round(now, 3))
+
+
 def _step(
     name: str,
     record: RestartRecord,

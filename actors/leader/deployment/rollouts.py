@@ -286,6 +286,9 @@ class Rollouts(IndexedActor):
         if not active:
             return None
         now = self._ports.clock.wall()
+        for item in active.values():
+            if seconds := restarts.monitoring_left(_restart_record(item.value), self.stored, self._unit_state, now):
+                self.wake(seconds)  # The next poll may come a second later.
         pauses = self.items(PAUSES).items()
         pausing = {name_in(PAUSES, key) for key, item in pauses if Pause.load(item.value).is_active(now)}
         steps = (

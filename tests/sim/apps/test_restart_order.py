@@ -47,21 +47,15 @@ def finish(shop: Composed) -> str:
     return "".join(record.failure for record in records(shop))
 
 
-def test_the_next_leader_keeps_the_order(shop: Composed) -> None:
+def test_the_order_outlives_a_second_restart_and_the_leader(shop: Composed) -> None:
     assert not shop.up(CHAIN)
     begin(shop)
+    shop.stage.do("unit.restart-rolling", "shop-app", no_block=True)
     shop.stage.wait(lambda: "cart@1" in shop.started)
     leader = shop.fleet.leader()
     leader.crash(power=False)
     leader.start()
     shop.world.run(5)
-    assert not finish(shop) and shop.started == IN_ORDER
-
-
-def test_a_second_restart_keeps_the_order_of_the_first(shop: Composed) -> None:
-    assert not shop.up(CHAIN)
-    begin(shop)
-    shop.stage.do("unit.restart-rolling", "shop-app", no_block=True)
     assert not finish(shop) and shop.started == IN_ORDER
 
 

@@ -15,6 +15,8 @@ from .test_lost_hosts import _lose_link
 from .trial import open_trial
 from .visitors import Result
 
+_FURTHER = pytest.mark.thorough("A further condition of a restart that runs before each merge.")
+
 
 @pytest.fixture
 def trial(request, tmp_path):
@@ -31,6 +33,7 @@ def _failures(trial):
     return [request.why for request in trial.visitors.requests if request.result is Result.FAILED]
 
 
+@pytest.mark.thorough("It needs a large application.")
 def test_thirty_services_take_fifteen_seconds(tmp_path, monkeypatch):
     monkeypatch.setattr(Programs, "check_s", 0.5)
     store = Service("store", has_check=True, start_s=0.0)
@@ -63,6 +66,7 @@ def test_slow_starts_keep_their_order_and_fail_no_request_although_the_link_is_l
     assert trial.works() and not _failures(trial), trial.describe()
 
 
+@_FURTHER
 def test_a_service_that_exits_with_its_database_does_not_wait_for_the_end_of_the_hold(tmp_path):
     case = TABLE["restart-proxy-no_fault"]
     services = tuple(replace(service, restarts=False) for service in case.site.services)
@@ -74,6 +78,7 @@ def test_a_service_that_exits_with_its_database_does_not_wait_for_the_end_of_the
         assert trial.works() and not _failures(trial), trial.describe()
 
 
+@_FURTHER
 def test_a_crash_soon_after_progress_is_no_reason_to_time_out(trial):
     def delay(program):
         if program.service.name == DATABASE:
@@ -88,6 +93,7 @@ def test_a_crash_soon_after_progress_is_no_reason_to_time_out(trial):
     assert trial.works()
 
 
+@_FURTHER
 @pytest.mark.parametrize("trial", ["fragile"], indirect=True)
 def test_a_service_that_fails_keeps_its_old_container_and_is_named(trial):
     trial.programs.observers.append(
