@@ -9,7 +9,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 from pathlib import Path
@@ -24,10 +24,10 @@ from fleet.images.port import Account
 from fleet.unitfile.container.build_file import BuildFile
 
 from ..output._pulse import pulse
-from . import _build_cache
+lazy from . import _build_cache, _programs
 
 #: Lines of a failed build that are shown if its output was not.
-TAIL_LINES = 30
+TAIL_LINES = 100
 #: Seconds to wait for an engine that the command can do without.
 LOOK_S = 30.0
 #: The repository in which each build gets a tag that no other command uses.
@@ -87,7 +87,8 @@ def _run(
     output: IO[str] | None = None,
     variables: Mapping[str, str] | None = None,
 ) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
+    _programs.raise_if_stopped()
+    process = subprocess.Popen(
         [program(), *arguments],
         cwd=folder,
         # Attestations would give each build another id.
@@ -97,8 +98,8 @@ def _run(
         stderr=subprocess.STDOUT,
         text=True,
         errors="replace",
-        check=False,
     )
+    return _programs.outcome_of(process)
 
 
 def image_id(image: str) -> str:
@@ -236,17 +237,31 @@ def remove_tag(name: str) -> None:
     _run("image", "rm", "--no-prune", "--", name)
 
 
-def build(name: str, wanted: BuildFile, folder: Path, tags: list[str], held: ExitStack | None = None) -> str:
-    """Build the image of the file ``name`` in ``folder``, and return its id.  A terminal shows the build's output.
+def build_options() -> set[str]:
+    """The options that ``docker build`` has.  They depend on whether it uses buildx."""
+    return set(re.findall(r"^\s*(--[\w-]+)", _run("build", "--help").stdout, re.MULTILINE))
+
+
+def build(
+    name: str,
+    wanted: BuildFile,
+    folder: Path,
+    tags: list[str],
+    held: ExitStack | None = None,
+    known_options: Collection[str] = (),
+    shows_output: bool = False,
+) -> str:
+    """Build the image of the file ``name`` in ``folder``, and return its id.
 
     Another command may move ``tags`` at any time, and an engine may delete an image that has lost its last tag.  The
     image therefore also has a tag of its own, until ``held`` is closed.
     """
     own_tag = f"{_OWN_REPOSITORY}:{secrets.token_hex(12)}"
+    # Most builders of buildx leave the image in their cache unless they get this option.  The classic one lacks it.
+    load = ["--load"] if "--load" in known_options else []
     with ExitStack() as stack:
-        options = [*_load_options(), *(f"--tag={tag}" for tag in (own_tag, *tags))]
-        _build(name, wanted, folder, options, sys.stderr.isatty())
-        (held or stack).callback(remove_tag, own_tag)
+        (held or stack).callback(remove_tag, own_tag)  # A build that is ended may have set it already.
+        _build(name, wanted, folder, [*load, *(f"--tag={tag}" for tag in (own_tag, *tags))], shows_output)
         return image_id(own_tag)  # with BuildKit and the containerd store, --iidfile has a digest that is no id
 
 
@@ -255,8 +270,6 @@ def export_cache(name: str, wanted: BuildFile, folder: Path, targets: Sequence[s
 
     The build is repeated from the builder's own cache.  That way a failed export is told from a failed build.
     """
-    if not _has_option("--cache-to"):
-        raise ImageError("the classic builder cannot export a cache; install Docker's buildx plugin")
     with ExitStack() as stack:
         for target in targets:
             stack.enter_context(_build_cache.pruning(target, folder))
@@ -303,7 +316,8 @@ def _build(name: str, wanted: BuildFile, folder: Path, more: list[str], shows_ou
             options.append(f"--file={scratch}/Dockerfile")
         arguments = ("build", "--force-rm", *options, "--", context)
         log = Path(scratch) / "log"
-        with log.open("w") as hidden, nullcontext() if shows_output else pulse(lambda: _progress_of(name, log)):
+        progress = pulse(lambda: _progress_of(name, log), each_change=sys.stderr.isatty())
+        with log.open("w") as hidden, nullcontext() if shows_output else progress:
             output = sys.stderr if shows_output else hidden
             done = _run(*arguments, folder=folder, output=output, variables=wanted.variables)
         if done.returncode:
@@ -318,13 +332,13 @@ def _progress_of(name: str, log: Path) -> str:
     return f"building {name}: step {steps[-1]}" if steps else f"building {name}"
 
 
-def _load_options() -> list[str]:
-    """Most builders of buildx leave the image in their cache unless they get this option.  The classic one lacks it."""
-    return ["--load"] if _has_option("--load") else []
-
-
-def _has_option(option: str) -> bool:
-    return re.search(rf"^\s*{option}\b", _run("build", "--help").stdout, re.MULTILINE) is not None
+def dockerfile_of(name: str, wanted: BuildFile, folder: Path) -> str:
+    """The text of a build's Dockerfile; empty if this computer does not have it."""
+    file = "" if wanted.is_remote else _local_file(name, wanted, folder)
+    try:
+        return Path(file).read_text(errors="replace") if file else wanted.inline
+    except OSError as error:
+        raise ImageError(f"{file}: {error.strerror}") from None
 
 
 def needed_images(name: str, wanted: BuildFile, folder: Path) -> set[str]:
@@ -334,11 +348,7 @@ def needed_images(name: str, wanted: BuildFile, folder: Path) -> set[str]:
         split = (one.split("=", 2) for one in wanted.options)
         return {parts[1]: parts[2] for parts in split if parts[0] == option and len(parts) == 3}
 
-    file = "" if wanted.is_remote else _local_file(name, wanted, folder)
-    try:
-        text = Path(file).read_text(errors="replace") if file else wanted.inline
-    except OSError as error:
-        raise ImageError(f"{file}: {error.strerror}") from None
+    text = dockerfile_of(name, wanted, folder)
     contexts = pairs("--build-context")
     in_file = dockerfile.needed_images(text, pairs("--build-arg")) - set(map(names.canonical, contexts))
     return in_file | dockerfile.needed_images("", {}, contexts.values())

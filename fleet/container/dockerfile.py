@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
 
 from ..images import names
 
@@ -35,6 +36,25 @@ def needed_images(text: str, arguments: Mapping[str, str], contexts: Iterable[st
                 sources = (source[1] for source in map(_SOURCE.match, words) if source)
                 found.update(source for source in sources if source.lower() not in stages and not source.isdigit())
     return {names.canonical(image) for image in found if image}
+
+
+def first_steps(text: str) -> set[str]:
+    """How the stages begin.  Builds that have none of these in common share no step in the classic builder's cache.
+
+    A stage without steps, and an unknown Dockerfile, begin with an empty text.
+    """
+    steps = set[str]()
+    for before, (instruction, *words) in pairwise([*_instructions(text), ["FROM"]]):
+        if before[0].upper() != "FROM":
+            continue
+        match kind := instruction.upper():
+            case "FROM":
+                steps.add("")
+            case "ADD" | "COPY":  # The cache knows the sources only by their content.
+                steps.add(" ".join([kind, *words[-1:]]))
+            case _:
+                steps.add(" ".join([kind, *words]))
+    return steps or {""}
 
 
 def _instructions(text: str) -> Iterator[list[str]]:

@@ -169,7 +169,7 @@ def test_a_command_ships_its_own_image_when_another_job_takes_a_tag(
         run("tag", "localhost/other", thefts.pop())
         return done
 
-    def push(session: None, subject: str, source: str, tag: str, dry_run: bool) -> Outcome:
+    def push(session: None, source: str, tag: str, dry_run: bool) -> Outcome:
         jobs.append(run("inspect", "--format={{.Config.Labels.job}}", source).stdout.strip())
         return Outcome(tag, source, 0, 0, [])
 
