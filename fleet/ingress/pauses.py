@@ -9,8 +9,8 @@ See docs/decisions/ingress.md#a-planned-stop-pauses-the-routes-that-need-it.
 from __future__ import annotations
 
 from ..records import Record, StateRecord
-from ..withdrawal import DELAY_S
 from .records import INGRESS
+lazy from ..withdrawal import DELAY_S
 
 #: :class:`Pause` by the awaited unit.  An ingress confirms it like a withdrawal, with its revision as the number.
 PAUSES = INGRESS + b"pauses/"

@@ -31,7 +31,7 @@ await() {{
 }}
 case "$*" in
 "build --help") echo "  $BUILD_OPTION" ;;
-build*)
+"build "*)
     for word; do case $word in --file=*) name=$(basename -- "$word" .txt) ;; esac; done
     touch "$name.begun"
     . "./$name.sh"
