@@ -79,7 +79,7 @@ def _names(context: click.Context, kind: Kind, prefix: str, app: str = "") -> li
         with suppress(Exception, SystemExit):  # the command itself will say what is wrong
             if not session.is_http:
                 client = session.client()  # not session.call(), which may rewrite the context file
-                found.extend(client.ask(name_verbs.LIST.of(name_verbs.NamesArguments(kind, prefix, app)), WAIT_S))
+                found.extend(client.ask(name_verbs.LIST(kind, prefix, app), WAIT_S))
 
     thread = threading.Thread(target=ask, daemon=True)  # getaddrinfo(3) has no timeout
     thread.start()
