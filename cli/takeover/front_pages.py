@@ -10,16 +10,18 @@ from http import HTTPStatus
 
 from msgspec.structs import replace
 
+from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app_rehearsal import SUBJECTS
 from fleet.apps.rehearsals.comparison import Subject
 from fleet.standby.takeover import COMMAND, Progress, Row, Stage
 from fleet.troubles.overrides import front_page
+from kernel.errors import Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..following import deadline_of
 from ..output import show
-from ..session import ClientSession, is_transient, warn
+from ..session import ClientSession, warn
 
 #: Seconds for which the sites may fail, all together. A front page may have failed before the takeover too.
 PATIENCE_S = 120.0
@@ -50,11 +52,14 @@ def _await_row(session: ClientSession, row: Row, deadline: float) -> Row:
 def _failure(session: ClientSession, application: str) -> str:
     """Say why a site of an application does not work, or return an empty string."""
     try:
+        status = session.try_fetch(app_verbs.STATUS.query(application))
+        if status.clone_of or not status.release:
+            return ""
         routed = [subject.name for subject in _subjects(session, application) if subject.requests]
         visited = [subject for service in routed for subject in _subjects(session, application, service)]
     except (RemoteError, ClientTimeout, UnreachableError) as error:
-        # A lasting refusal is for what gets no such request: a preview, or a unit outside applications.
-        return f"its sites cannot be asked: {error}" if is_transient(error) else ""
+        is_plain_unit = isinstance(error, RemoteError) and error.code == Missing.code
+        return "" if is_plain_unit else f"its sites cannot be asked: {error}"
     return next(filter(None, map(_describe, visited)), "")
 
 

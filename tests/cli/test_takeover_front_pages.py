@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import click
 import pytest
 
+from actors.operator.verbs.app import STATUS
 from actors.operator.verbs.standby import TAKEOVER_STATUS, Lookup
 from cli.takeover import front_pages
 from cli.takeover.followers import follow_applications
@@ -27,7 +28,7 @@ def command_whose_seconds_pass_at_once(monkeypatch):
         yield
 
 
-def follow(*answers):
+def follow(*answers, clone_of=""):
     """Return the rows at the end, and the number of requests. The front page repeats the last of its answers."""
     visits = Mock(side_effect=chain(answers, repeat(answers[-1])))
 
@@ -36,6 +37,8 @@ def follow(*answers):
         if command.verb == TAKEOVER_STATUS.name:
             return Lookup(progress=ENDED)
         assert command.args["name"] == "shop"
+        if command.verb == STATUS.name:
+            return Mock(clone_of=clone_of, release=1)
         if not command.args["examined"]:
             return [Subject("db", "", False), Subject("web", "", False, requests=(PAGE,))]
         status = visits()
@@ -51,9 +54,18 @@ def test_it_waits_while_the_database_behind_a_site_is_starting(capsys):
     assert "shop: starting: web answers shop.test with status 500" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("answer", [302, 401, 404, RemoteError("failed", "shop is a clone")])
+@pytest.mark.parametrize("answer", [302, 401, 404, RemoteError("missing", "unknown application shop")])
 def test_a_site_without_a_public_front_page_is_not_waited_for(answer):
     assert follow(answer) == (ENDED.rows, 1)
+
+
+def test_a_preview_gets_no_request():
+    assert follow(500, clone_of="store") == (ENDED.rows, 0)
+
+
+def test_a_site_that_cannot_be_asked_is_no_success():
+    (shop, _), _ = follow(RemoteError("failed", "shop-web.service cannot be observed"))
+    assert shop.stage is Stage.FAILED and "cannot be observed" in shop.detail
 
 
 def test_a_site_that_keeps_failing_is_no_success():
