@@ -28,7 +28,7 @@ from .replica.etcd_voter import EtcdVoter
 from .replica.messages import SnapshotChunk, StillMember
 from .replica.state import PeerSettings, Replica
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # ``dataclass`` would resolve a lazy import.
     from .operator.call import Authority
 
 #: Starts the actor ``control``, given the actor ``raft``.

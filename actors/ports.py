@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # The program ``etcd`` has few of these ports, and must start quickly.
+if TYPE_CHECKING:  # ``dataclass`` would resolve lazy imports, and the program ``etcd`` has few of these ports.
     from fleet.backups.port import Backups
     from fleet.events.port import EventArchive
     from fleet.figures.port import Meter

@@ -15,12 +15,12 @@ else:
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from ._packages import refuse_shadows
+        from ._packages import refuse_shadows  # noqa: PLC0415
 
         refuse_shadows()
-        from transport import context
+        from transport import context  # noqa: PLC0415
 
-        from . import _answers, _cluster, _errors
+        from . import _answers, _cluster, _errors  # noqa: PLC0415
 
         defined = vars(context) | vars(_cluster) | vars(_answers) | vars(_errors)
         globals().update({export: defined[export] for export in __all__})

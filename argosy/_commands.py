@@ -13,7 +13,7 @@ def argosy() -> None:
     prefer_own()
     status = 1
     atexit.register(lambda: _leave_threads(status))  # the first handler runs last
-    from cli.main import main
+    from cli.main import main  # noqa: PLC0415
 
     try:
         main()
@@ -34,7 +34,7 @@ def _leave_threads(status: int) -> None:
 def boot() -> None:
     """Run ``argosy-boot``."""
     prefer_own()
-    from runners.boot import main
+    from runners.boot import main  # noqa: PLC0415
 
     main()
 
@@ -42,10 +42,10 @@ def boot() -> None:
 def etcd() -> None:
     """Run ``etcd``."""
     prefer_own()
-    from runners.machine import garbage_collector
+    from runners.machine import garbage_collector  # noqa: PLC0415
 
     garbage_collector.relax()
     with garbage_collector.importing():
-        from cli.etcd import main
+        from cli.etcd import main  # noqa: PLC0415
 
     main()

@@ -24,7 +24,7 @@ def prefer_own() -> None:
 
 def refuse_shadows() -> None:
     """Raise ``ImportError`` if another module has the name of a package; a library must not replace it."""
-    from importlib.util import find_spec
+    from importlib.util import find_spec  # noqa: PLC0415
 
     for name in PACKAGES:
         spec = find_spec(name)

@@ -2,21 +2,14 @@
 
 from __future__ import annotations
 
-# A command that asks no host does not load the verbs.
-__lazy_modules__ = ["actors.operator.verbs"]
-
-from typing import TYPE_CHECKING
-
-from actors.operator.verbs import cluster as cluster_verbs
-from actors.operator.verbs import identity as identity_verbs
 from fleet import window
 from fleet.version import UNNAMED, VERSION, is_older
 from kernel.errors import BadRequest, Failed
 from transport.client import Client
 from transport.errors import RemoteError
-
-if TYPE_CHECKING:  # its HTTP client is slow to import
-    from transport.local import LocalClient
+lazy from actors.operator.verbs import cluster as cluster_verbs
+lazy from actors.operator.verbs import identity as identity_verbs
+lazy from transport.local import LocalClient
 
 
 class VersionRefused(RemoteError):

@@ -5,15 +5,13 @@ The session adds that to the next command of the given verb, and the cluster ref
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import click
+
+lazy from actors.operator.seen import Seen
 
 from .output import show
 from .session import FAILED, ClientSession, die
-
-if TYPE_CHECKING:
-    from actors.operator.seen import Seen
+lazy from .output import countdown
 
 
 def confirm(session: ClientSession, verb: str, seen: Seen, if_declined: str, question: str = "Continue?") -> None:
@@ -25,9 +23,7 @@ def confirm(session: ClientSession, verb: str, seen: Seen, if_declined: str, que
 
 def count_down(session: ClientSession, verb: str, seen: Seen, action: str, if_canceled: str) -> None:
     """Like :func:`confirm`, but the person agrees by letting a countdown to ``action`` pass."""
-    from .output.countdown import wait_for_cancel  # A deployment does not need it.
-
-    wait_for_cancel(action, if_canceled)
+    countdown.wait_for_cancel(action, if_canceled)
     session.agreed[verb] = seen
 
 

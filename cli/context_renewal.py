@@ -17,6 +17,10 @@ from transport import tls
 from transport.client import Client, ClientTimeout, UnreachableError
 from transport.context import Context
 from transport.errors import RemoteError
+lazy from actors.operator.verbs import identity as identity_verbs
+lazy from transport import ca
+
+lazy from .context_expiry import warning
 
 #: Seconds between checks of a certificate; the context file's modification time records the last one.
 CHECK_S = 86_400.0
@@ -39,8 +43,6 @@ def refresh(client: Client, context: Context) -> None:
     except RemoteError, ClientTimeout, UnreachableError:
         return
     if (ends := status.get("access_ends")) and ends - time.time() < WARN_DAYS * _DAY_S:
-        from .context_expiry import warning  # slow to import
-
         if text := warning(before, ends):
             print(f"argosy: {text}", file=sys.stderr)
     endpoints = _voters(status, context.endpoints, context.reached_at, context.ssh, client.endpoint)
@@ -89,9 +91,6 @@ def _renew(client: Client, context: Context) -> Context:
     looks_checked = abs(time.time() - context.path.stat().st_mtime) < CHECK_S
     if looks_checked and not _ends_soon(identity.certificate):
         return context
-    from actors.operator.verbs import identity as identity_verbs
-    from transport import ca
-
     now = ca.utc_now()
     known = ca.validity(identity.certificate)
     try:

@@ -18,6 +18,7 @@ from host._version import VERSION
 from host.data_directory import check_data, check_not_alone
 from host.membership import HostError, Membership, lock_directory
 from host.store_only import StoreOnly
+lazy from host.repair import force_new_cluster
 
 from .etcd_flags import api, history, logs, member, parsing, tls
 from .etcd_flags.table import EFFECTIVE
@@ -68,8 +69,6 @@ def run(flags: Flags) -> int:
 
 
 def _force_new_cluster(folder: Path, membership: Membership) -> None:
-    from host.repair import force_new_cluster  # It is slow to import.
-
     if recovered := force_new_cluster(folder, membership):
         logger.warning(
             "--force-new-cluster: all other members were removed, and the revision went from %d to %d; "

@@ -6,12 +6,14 @@ from actors.operator.command import Command
 from kernel.errors import BadRequest
 from transport.client import Client
 from transport.errors import RemoteError
+lazy from actors.operator.call import Right
+lazy from actors.operator.table import COMMANDS
+lazy from actors.operator.verbs import cluster as cluster_verbs
+lazy from actors.operator.verbs import kv as kv_verbs
 
 
 def can_serve(client: Client, seconds: float) -> bool:
     """Whether a host knows a leader and has caught up since its start."""
-    from actors.operator.verbs import cluster as cluster_verbs
-
     try:
         status = client.ask(cluster_verbs.RAFT_STATUS(), seconds)
     except RemoteError:  # it is starting, is an agent, or refuses the caller, which the command itself will report
@@ -22,10 +24,6 @@ def can_serve(client: Client, seconds: float) -> bool:
 
 def only_reads(command: Command) -> bool:
     """Whether a command is known to change nothing."""
-    from actors.operator.call import Right
-    from actors.operator.table import COMMANDS  # slow to import, and needed only after a failure
-    from actors.operator.verbs import kv as kv_verbs
-
     if command.verb in (kv_verbs.GET.name, kv_verbs.LIST.name, kv_verbs.BROWSE.name):  # for administrators only
         return True
     try:

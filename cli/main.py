@@ -17,6 +17,7 @@ from .session import TIMED_OUT, UNREACHABLE, USAGE, ClientSession, ExpiredContex
 from .usage.durations import Duration
 from .usage.help import Group
 from .usage.rewriting import rewrite
+lazy from .shell_completion import prepare
 
 #: Where each command is: its module, and its name there.  Only the command that runs is loaded.
 COMMANDS: dict[str, tuple[str, str]] = {
@@ -132,8 +133,6 @@ def main() -> None:
     garbage_collector.relax()
     protect()
     if os.environ.get("_ARGOSY_COMPLETE"):
-        from .shell_completion import prepare
-
         prepare()
     try:
         cli(prog_name="argosy", standalone_mode=False)

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from datetime import time as TimeOfDay
 
+lazy from fleet.unitfile import syntax
+
 from .session import USAGE, die
 
 FORMS = "1h, '2 days ago', yesterday, 03:00, 'yesterday 23:30', '2026-11-23 08:00' or 2026-11-23T08:00Z"
@@ -45,8 +47,6 @@ def _zone(match: re.Match[str]) -> str:
 
 
 def _span(text: str, now: float) -> float:
-    from fleet.unitfile import syntax
-
     if text.lower() == "now":
         return now
     if text.startswith("@") and math.isfinite(moment := float(text[1:])):

@@ -24,6 +24,7 @@ from .confirmation import confirm
 from .following import Advice, Follower, Pulse, deadline_of
 from .output.show import Answer, amount
 from .session import FAILED, USAGE, ClientSession, die
+lazy from .output.screen import phases
 
 #: Seconds between two questions about the progress.
 POLL_S = 0.5
@@ -185,8 +186,6 @@ class _RetirementFollower(Follower[Lookup]):
 def _display() -> Iterator[Callable[[Progress], None]]:
     """Show a bar in a terminal, and otherwise a line for each activity. Both go to standard error."""
     if sys.stderr.isatty():
-        from .output.screen import phases
-
         with phases() as draw:
             yield lambda progress: draw(progress.activity, progress.done_bytes, progress.total_bytes)
         return

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from actors.operator.command import Command
 from kernel.errors import Exit, Failed, outcome_of
@@ -19,19 +19,21 @@ from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.ssh_tunnel import Tunnel
 from transport.tls import Identity
-lazy from actors.operator.first_versions import MACHINE_VERSIONS, needs_of, why_off
+lazy from actors.operator.first_versions import MACHINE_VERSIONS, MachineVersion, needs_of, why_off
+lazy from actors.operator.seen import Seen, confirmed
+lazy from actors.operator.verb import Query
+lazy from actors.operator.verbs import cluster as cluster_verbs
 lazy from fleet.version import RESUMES_WAITS
+lazy from transport import local
 
 from ._window import refuse_old_host
 from .failover import can_serve, only_reads
 from .output.terminal import terminal_of
 lazy from . import resuming
-
-if TYPE_CHECKING:  # its HTTP client is slow to import
-    from actors.operator.first_versions import MachineVersion
-    from actors.operator.seen import Seen
-    from actors.operator.verb import Query
-    from transport.local import LocalClient
+lazy from .context_expiry import why_unusable
+lazy from .context_renewal import refresh
+lazy from .output.listing_progress import watching
+lazy from .starting_host import await_host
 
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
 #: Seconds of a command's timeout that are reserved to find out why there was no answer.
@@ -70,20 +72,17 @@ def _about_stored_contexts(name: str) -> str:
 
 def _own_host() -> str:
     """The endpoint of this machine's host."""
-    from transport.local import MACHINE_SOCKET
-
-    return f"unix://{MACHINE_SOCKET}" if MACHINE_SOCKET.exists() else "127.0.0.1:7001"
+    return f"unix://{local.MACHINE_SOCKET}" if local.MACHINE_SOCKET.exists() else "127.0.0.1:7001"
 
 
 def _about_context(path: Path, exists: bool) -> str:
     """Say which context file a failed connection has used or lacked, and how to choose another."""
     if not exists:
         return f"there is no context file {path}; name one with --context or ARGOSY_CONTEXT"
-    from transport.local import MACHINE_SOCKET
-
     folder = path.resolve().parent
     origin = f", which 'argosy up' wrote for the cluster in {folder}" if os.path.exists(folder / "cluster.json") else ""
-    own = f", or this machine's host with --endpoint unix://{MACHINE_SOCKET}" if MACHINE_SOCKET.exists() else ""
+    socket = local.MACHINE_SOCKET
+    own = f", or this machine's host with --endpoint unix://{socket}" if socket.exists() else ""
     return f"the context file is {path}{origin}; choose another with --context or ARGOSY_CONTEXT{own}"
 
 
@@ -107,19 +106,15 @@ class _ContextClient(Client):
         try:
             super()._connect(deadline)
         except UnreachableError:
-            from .context_expiry import why_unusable  # slow to import
-
             if why := why_unusable(self._file):
                 raise ExpiredContext(why) from None
             raise
 
 
-def _client_for(endpoints: list[str], context: Context | None) -> Client | LocalClient:
+def _client_for(endpoints: list[str], context: Context | None) -> Client | local.LocalClient:
     scheme, _, path = endpoints[0].partition("://")
     if scheme == "unix":
-        from transport.local import LocalClient
-
-        return LocalClient(Path(path))
+        return local.LocalClient(Path(path))
     if context is None or context.identity is None:
         return Client(endpoints, Credentials(), is_ready=can_serve, tunnels=context.tunnels if context else None)
     return _ContextClient(endpoints, context)
@@ -160,7 +155,7 @@ class ClientSession:
     context: str = ""
     endpoint: str = ""
     timeout: float = 60.0
-    _client: Client | LocalClient | None = None
+    _client: Client | local.LocalClient | None = None
     _stale: Context | None = None  # until the first answer: then it is brought up to date
     endpoints: list[str] = field(default_factory=list)
     #: whether a command is repeated until its timeout while hosts answer that no quorum has confirmed their read
@@ -177,7 +172,7 @@ class ClientSession:
         if _is_context_name(self.context) and os.path.isfile(stored := _stored_context(self.context)):
             self.context = str(stored)
 
-    def client(self) -> Client | LocalClient:
+    def client(self) -> Client | local.LocalClient:
         """The client, which is created on first use."""
         if self._client is None:
             self._await_own_host()
@@ -192,11 +187,7 @@ class ClientSession:
         """Wait for a host on this machine that is still starting, if the commands are meant for it."""
         has_context = self.context or default_context().exists()
         if self.endpoint.startswith("unix://") or not (self.endpoint or has_context):
-            from transport.local import MACHINE_SOCKET
-
-            from .starting_host import await_host
-
-            await_host(Path(self.endpoint.removeprefix("unix://") or MACHINE_SOCKET), self.timeout)
+            await_host(Path(self.endpoint.removeprefix("unix://") or local.MACHINE_SOCKET), self.timeout)
 
     def identity(self) -> Identity | None:
         """The certificates in the context file, if there is one."""
@@ -213,7 +204,7 @@ class ClientSession:
         context = self._where()[1]
         return context.ssh if context is not None else {}
 
-    def connector(self) -> Callable[[str], Client | LocalClient]:
+    def connector(self) -> Callable[[str], Client | local.LocalClient]:
         """A function that makes a client for one endpoint, with the context as it is now."""
         context = self._where()[1]
         return lambda endpoint: _client_for([endpoint], context)
@@ -283,8 +274,6 @@ class ClientSession:
         return self.ask(command.verb, timeout, **command.args)
 
     def _as_agreed(self, command: Command, timeout: float | None) -> Command:
-        from actors.operator.seen import confirmed
-
         try:
             return confirmed(command, [self.agreed.pop(command.verb)], lambda view: self.call(view, timeout))
         except Failed as error:
@@ -405,14 +394,10 @@ class ClientSession:
         context = self._stale
         self._stale = None
         if context is not None and isinstance(self._client, Client):
-            from .context_renewal import refresh
-
             refresh(self._client, context)
 
     def last_seen_s(self) -> float:
         """For how many seconds the host that has answered has known no leader; 0 if it knows one, or does not say."""
-        from actors.operator.verbs import cluster as cluster_verbs
-
         if not self._has_answer:
             return 0.0
         distance_s = self._client.distance_s if isinstance(self._client, Client) else 0.0
@@ -424,8 +409,6 @@ class ClientSession:
 
     def _lacks_leader(self, seconds: float) -> bool:
         """Whether the host that did not answer in time says that it knows no leader."""
-        from actors.operator.verbs import cluster as cluster_verbs
-
         try:
             client = self.client()
             distance_s = client.distance_s if isinstance(client, Client) else 0.0
@@ -476,15 +459,13 @@ class ClientSession:
         return _send(client, command, max(STATUS_S, deadline - time.monotonic()))
 
 
-def _send(client: Client | LocalClient, command: Command, seconds: float) -> object:
+def _send(client: Client | local.LocalClient, command: Command, seconds: float) -> object:
     """Send a command.  The timeout leaves out the time in which its host lists a repository, or awaits starts."""
     if command.args.get("awaits_starts"):  # The host ends a wait without progress, so it only has to be alive.
         return client.ask(command, seconds, inquiry=Inquiry(Command("version", {}), lambda answer: True))
     verbs = {command.verb, *(view["verb"] for view in command.args.get("seen", ()))}
     if verbs.isdisjoint(_LISTING_VERBS):
         return client.ask(command, seconds)
-    from .output.listing_progress import watching
-
     with watching() as inquiry:
         return client.ask(command, seconds, inquiry=inquiry)
 

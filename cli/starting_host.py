@@ -6,6 +6,7 @@ import fcntl
 import socket
 import time
 from pathlib import Path
+lazy import subprocess
 
 from transport.local import MACHINE_SOCKET, short_path
 
@@ -54,8 +55,6 @@ def _is_service_new() -> bool:
     """Return whether systemd has just started the host, or is restarting one that has ended in order."""
     if not _SYSTEMD.exists():
         return False
-    import subprocess  # slow to import
-
     command = ["systemctl", "show", "argosy.service", "--property=SubState,Result,ExecMainStartTimestampMonotonic"]
     try:
         shown = subprocess.run(command, capture_output=True, text=True, timeout=_SYSTEMCTL_S, check=True).stdout

@@ -11,14 +11,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from kernel.one_line import last_line
 
-if TYPE_CHECKING:
-    from .records import StateRecord
+lazy from .records import StateRecord
 
 _OPENING = "⟦output of "
 #: A text may have been cut off anywhere in a quotation.

@@ -9,12 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 from enum import Enum
-from typing import TYPE_CHECKING
 
 from kernel.errors import Failed
 
-if TYPE_CHECKING:
-    from .records import MachineRecord
+lazy from .records import MachineRecord
 
 #: The package's version, stored in each machine's record.  Operators name system releases independently.
 VERSION = "0.12.0"

@@ -12,6 +12,7 @@ from actors._store_actors import Environment
 from actors.replica.messages import LeaderChanged
 from kernel.actor import Actor, Ref, handles
 from transport.router import Router
+lazy from actors.host_actors import start_control
 
 from ._version import VERSION
 
@@ -56,7 +57,5 @@ class LateControl(Actor):
         return self.system.find(_COMMANDS) or self._start_control()
 
     def _start_control(self) -> Ref:
-        from actors.host_actors import start_control
-
         arguments = self._environment, self._machine, VERSION, self._raft_ref, self._router, self.system
         return start_control(*arguments, name=_COMMANDS)

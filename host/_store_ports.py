@@ -6,19 +6,17 @@ import asyncio
 from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from actors.ports import Ports
 from runners.machine.clock import RealClock, RealRng
 from runners.processes.supervisor import make_processes
 from runners.storage.disk import RealDisk
 from transport.tcp import TcpNet
+lazy from runners.processes.port import Processes
 
 from .config import HostConfig
 from .membership import HostError
-
-if TYPE_CHECKING:
-    from runners.processes.port import Processes
 
 
 class _OnDemand:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 import uvloop
 
@@ -39,6 +39,7 @@ from transport import tls
 from transport.handshake import AGENT, MACHINE, Hello
 from transport.identities import HostNet
 from transport.router import Router
+lazy from transport.identity import IdentityFolder
 
 from ._late_control import LateControl
 from ._store_ports import StorePorts
@@ -51,11 +52,7 @@ from .membership import HostError, Membership
 from .shutdown import transfer_leadership
 from .store_only import StoreOnly, announce_readiness
 from .watchdog import Watchdog
-
-if TYPE_CHECKING:  # Only a cluster with its own authority needs these, and they are slow to import.
-    from transport.identity import IdentityFolder
-
-    from .certificates import CertificateKeeper
+lazy from .certificates import CertificateKeeper
 
 logger = logging.getLogger("argosy.host")
 
@@ -179,10 +176,6 @@ class StoreProcess:
         identity_dir = self.folder / "identity"
         listening = dialing = None
         if member.secure:
-            from transport.identity import IdentityFolder
-
-            from .certificates import CertificateKeeper
-
             self._identity = IdentityFolder(identity_dir)
             listening = tls.server_context(identity_dir)
             dialing = tls.client_context(identity_dir)

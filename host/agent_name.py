@@ -9,6 +9,7 @@ import logging
 from pathlib import Path
 
 from kernel import presence
+lazy from transport import tls
 
 logger = logging.getLogger("argosy.host")
 
@@ -25,8 +26,6 @@ def saved_name(folder: Path) -> str:
 
 def save_name(folder: Path, name: str) -> bool:
     """Remember an agent's name, and return whether that has changed anything. A full disk does not stop the host."""
-    from transport import tls  # The configuration imports this module, and must load quickly.
-
     if saved_name(folder) == name:
         return False
     try:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from actors._store_actors import LIMIT, HostActors
 from actors.agent._own_keys import is_known
@@ -35,14 +34,12 @@ from transport.handshake import AGENT
 from transport.tcp import TcpNet
 from transport.tls import IdentityError
 from transport.user_tls import UserTls
+lazy from runners.local_clients import LocalClients
 
 from .config import HostConfig
 from .listeners import host_names, resolve, socket_paths, tls_addresses
 from .membership import HostError, Membership
 from .store_only import StoreOnly
-
-if TYPE_CHECKING:
-    from runners.local_clients import LocalClients
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from transport import tls
 from transport.client import Client, ClientTimeout, Credentials, UnreachableError
 from transport.errors import RemoteError
 from transport.handshake import AGENT
+lazy from transport import ca
 
 from .agent_name import save_name
 from .config import HostConfig
@@ -107,8 +108,6 @@ def request_admission(config: HostConfig, folder: Path, returns: Return | None =
 
 def _signing_request(identity_dir: Path) -> bytes:
     """Make a request for a certificate, or reuse that of an interrupted attempt: its token admits only that one."""
-    from transport import ca
-
     identity_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     kept = identity_dir / "host.csr"
     if not presence.exists(kept):
@@ -141,8 +140,6 @@ def _join_at(
 
 def _authority_at(address: str, token: _Token, seconds: float, with_replaced: bool = False) -> Authorities:
     """The certificate of a cluster's authority, fetched without TLS and compared with the token."""
-    from transport import ca
-
     client = Client([address], Credentials(), guest=True)
     with closing(client):
         answer = identity_verbs.AUTHORITY.read(

@@ -10,6 +10,7 @@ from fleet.cluster import server_names
 from kernel.host_port import host_of, is_loopback, join_host_port, split_host_port
 from runners.machine.interfaces import address_of_interface
 from transport.local import MACHINE_SOCKET, SOCKET_NAME
+lazy from transport.ca import LOOPBACK_NAMES
 
 from .config import HostConfig, split_address
 from .membership import HostError
@@ -88,8 +89,6 @@ def _existing(flag: str, text: str) -> tuple[str, int]:
 
 def tls_names(config: HostConfig) -> list[str]:
     """The addresses and names by which clients reach the addresses with TLS, the advertised one first."""
-    from transport.ca import LOOPBACK_NAMES  # The program ``etcd`` needs no authority, which is slow to import.
-
     listening = [host for host, _ in tls_addresses(config) if host not in _EVERY_ADDRESS]
     names = (*config.tls_name, *listening, config.advertise, host_of(config.transport), config.name, *LOOPBACK_NAMES)
     usable = (name for name in names if server_names.is_name(name) and name not in _EVERY_ADDRESS)

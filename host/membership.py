@@ -19,6 +19,7 @@ from kernel import presence
 from runners.network.founding import mark_founding
 from transport import tls
 from transport.context import Context
+lazy from transport import ca
 
 from .config import HostConfig
 from .network import network_address
@@ -91,8 +92,6 @@ def lock_directory(folder: Path, remedy: str = "each host needs a directory of i
 
 def found_cluster(config: HostConfig, folder: Path) -> Membership:
     """Create a cluster with this host as its only voter (``--bootstrap``)."""
-    from transport import ca
-
     machine = secrets.token_hex(16)
     cluster = secrets.token_hex(16)
     certificate, key = ca.make_authority(cluster)
@@ -118,6 +117,4 @@ def write_founding(folder: Path, members: dict[str, tuple[str, str, str]], voter
 
 def write_context(folder: Path, endpoints: list[str], authority: bytes, key: bytes) -> None:
     """Write a context file for an administrator."""
-    from transport import ca
-
     Context(folder / "context.toml", tuple(endpoints), ca.issue(authority, key, "administrator", "client")).save()

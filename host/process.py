@@ -44,6 +44,7 @@ from .recovery.rejoin import note_token, rejoin_if_replaced
 from .self_check import SelfCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units
 from .system_check import SystemCheck
+lazy from .repair import resync
 
 logger = logging.getLogger("argosy.host")
 
@@ -221,8 +222,6 @@ def run(config: HostConfig) -> int:
     dropped_order = carry_out_order(folder, membership)
     membership = Membership.load(folder) or membership
     if config.resync and not has_order:  # The restart for an order repeats the options of the first start.
-        from .repair import resync
-
         aside = resync(config, folder, membership)
         logger.warning("the old state was moved to %s; the store is rebuilt from the other members", aside)
     return serve_process(config, lambda: HostProcess(config, folder, membership, dropped_order=dropped_order))

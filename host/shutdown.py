@@ -13,6 +13,7 @@ from kernel.actor import Ref
 from kernel.system import System
 from runners.ceph import hung_clients
 from runners.machine import service_manager
+lazy from actors.machine import PrepareRestart, ShutDown
 
 from .addresses import ask
 
@@ -72,8 +73,6 @@ async def is_machine_stopping() -> bool:
 
 async def stop_units(machine: Ref) -> None:
     """Withdraw and stop the units of a machine that shuts down; systemd waits for that."""
-    from actors.machine import ShutDown  # The program ``etcd`` has no such actor.
-
     logger.info("the machine is shutting down: stopping its units")
     stop_s = STOP_UNITS_S + 2 * END_S
     service_manager.notify(f"EXTEND_TIMEOUT_USEC={round(stop_s * 1e6)}")
@@ -90,8 +89,6 @@ async def stop_units(machine: Ref) -> None:
 
 async def prepare_restart(machine: Ref) -> None:
     """Let the machine keep its lease, and with it its units, until the next host process has started."""
-    from actors.machine import PrepareRestart
-
     try:
         is_kept = await asyncio.wait_for(ask(machine, PrepareRestart()), PREPARE_S)
     except Exception as error:

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import tomli_w
+lazy import yaml
 
 #: What a document consists of.
 type Value = bool | int | str | Sequence[Value] | Mapping[str, Value]
@@ -36,7 +37,6 @@ def dump_toml(document: Mapping[str, Value]) -> str:
 
 def dump_yaml(document: Mapping[str, Value]) -> str:
     """A YAML document in block style, with lines of text as they are."""
-    import yaml  # slow to import, and every command reads TOML
 
     class Dumper(yaml.SafeDumper):
         def represent_text(self, text: str) -> object:

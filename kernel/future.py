@@ -12,16 +12,13 @@ import queue
 import sys
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pykka
 
 from ._pykka import _Unset
 from .current import current, forbid_blocking
-
-if TYPE_CHECKING:
-    from ._pykka import OptExcInfo
-
+lazy from ._pykka import OptExcInfo
 
 logger = logging.getLogger("argosy.actor")
 

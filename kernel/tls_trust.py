@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ssl
 
+lazy from urllib3.util import ssl_
+
 
 def client_context(authorities: str | None = None) -> ssl.SSLContext:
     """Return a context that verifies the chain and the name, against a file of authorities or the system's.
@@ -23,8 +25,6 @@ def apply_to_libraries() -> None:
 
     This changes the defaults of the whole process, so it is only for one that does nothing else.
     """
-    from urllib3.util import ssl_
-
     create = ssl.create_default_context
     vars(ssl)["create_default_context"] = lambda *args, **kwargs: _without_strictness(create(*args, **kwargs))
     vars(ssl_)["VERIFY_X509_STRICT"] = ssl.VERIFY_DEFAULT

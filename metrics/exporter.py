@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING
+
+lazy from prometheus_client import generate_latest
+lazy from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from .catalogue import CATALOGUE
 from .sample import Sample
-
-if TYPE_CHECKING:  # The library is loaded by the first scrape, which many hosts never get.
-    from prometheus_client.core import Metric
 
 #: What the exporter answers with.
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -40,8 +39,6 @@ class Exporter:
 
     def collect(self) -> Iterator[Metric]:
         """prometheus-client's interface."""
-        from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-
         kinds = {"counter": CounterMetricFamily, "gauge": GaugeMetricFamily, "histogram": HistogramMetricFamily}
         numbers: dict[str, dict[tuple[str, ...], float]] = {}
         families: dict[str, Metric] = {}
@@ -63,8 +60,6 @@ class Exporter:
 
     def pieces(self) -> Iterator[bytes]:
         """The page, a metric at a time; all values are those of the moment at which the first is taken."""
-        from prometheus_client import generate_latest
-
         for metric in self.collect():
             yield generate_latest(_Family(metric))
 

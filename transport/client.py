@@ -27,6 +27,7 @@ from .silence import limit_unacknowledged, probe_when_idle
 from .ssh_tunnel import OPEN_S, SshProcess, Tunnel, could_ask_user
 from .subjects import subject_of
 from .tls import Identity, IdentityError, clear_errors, identity_of, use
+lazy from . import ca
 
 #: Longest time that one endpoint has to answer, in seconds.
 CONNECT_S_MAX = 5.0
@@ -478,8 +479,6 @@ def _has_ended(idle: socket.socket) -> bool:
 
 def _dates_of_certificate(endpoint: str, seconds: float) -> str:
     """Fetch the certificate that a failed handshake does not give away.  It is only described, not trusted."""
-    from . import ca  # slow to import
-
     try:
         validity = ca.validity(ssl.get_server_certificate(split_host_port(endpoint), timeout=seconds).encode())
     except OSError, IdentityError:

@@ -13,6 +13,8 @@ import sys
 import threading
 from contextlib import suppress
 from dataclasses import dataclass
+lazy import subprocess
+lazy import tempfile
 
 #: Seconds that ssh has to connect, to log in and to open the tunnel, unless it may ask questions.
 OPEN_S = 20.0
@@ -49,9 +51,6 @@ class SshProcess:
     """One ssh that forwards ``socket``; raises ``OSError`` if it cannot be started."""
 
     def __init__(self, tunnel: Tunnel, may_prompt: bool) -> None:
-        import subprocess  # most commands need neither module, and both are slow to import
-        import tempfile
-
         options = _OPTIONS if may_prompt else (*_OPTIONS, "BatchMode=yes")
         self.socket, far = socket.socketpair()
         # not a pipe, which a persistent master would keep open
@@ -82,7 +81,6 @@ class SshProcess:
 
     def release(self) -> None:
         """Let ssh finish its login, after which the closed socket ends it.  OpenSSH penalizes an aborted login."""
-        import subprocess
 
         def reap() -> None:
             with suppress(subprocess.TimeoutExpired):

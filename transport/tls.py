@@ -12,6 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+lazy import hashlib
+lazy import tempfile
 
 from kernel import presence
 from kernel.atomic_file import write_atomically
@@ -38,8 +40,6 @@ class Identity:
 
 def fingerprint(authorities: bytes) -> str:
     """SHA-256 of the authorities' certificates, in hexadecimal: what a join token pins."""
-    import hashlib  # most commands need neither it nor tempfile, which are slow to import
-
     texts = [text for text in authorities.decode().split(_PEM_END) if text.strip()]
     return hashlib.sha256(
         b"".join(ssl.PEM_cert_to_DER_cert(text.strip() + "\n" + _PEM_END) for text in texts)
@@ -98,8 +98,6 @@ def use(context: ssl.SSLContext, identity: Identity) -> None:
     """Use an identity that is in no file of its own; OpenSSL reads a certificate and its key from files only."""
     chain = identity.certificate + b"\n" + identity.key
     if not _load_from_memory(context, chain):
-        import tempfile
-
         with tempfile.NamedTemporaryFile() as file:  # of mode 0600
             file.write(chain)
             file.flush()

@@ -14,6 +14,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NoReturn
 
+lazy from cryptography import x509
+
 from .subjects import Subject
 from .tls import IdentityError
 
@@ -200,8 +202,6 @@ def _check_complete(path: str, data: bytes) -> None:
 
 
 def _end_of(path: str, data: bytes) -> float:
-    from cryptography import x509  # it takes long to load
-
     try:
         return x509.load_pem_x509_certificate(data).not_valid_after_utc.timestamp()
     except ValueError, x509.InvalidVersion:
@@ -210,8 +210,6 @@ def _end_of(path: str, data: bytes) -> float:
 
 def _revoked_serials(contents: dict[str, bytes]) -> frozenset[int]:
     """As in etcd, the list is trusted like the other files: its signature and dates are not checked."""
-    from cryptography import x509
-
     [(path, data)] = contents.items()
     begin = b"-----BEGIN X509 CRL-----"
     try:

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from fleet.images.port import Download, Images
 from kernel.errors import CodedError, Failed
+lazy from kernel.turns import Turns
 
 from ..blobs.kinds import LAYER
 from ..blobs.pieces import DAMAGED, Piece, Position
-
-if TYPE_CHECKING:  # A client that pushes an image does not need to import the actor system.
-    from kernel.turns import Turns
 
 #: The size of the samples that show whether a piece is worth compressing, and their distance.
 SAMPLE_BYTES = 4 * 1024

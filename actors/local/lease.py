@@ -11,7 +11,6 @@ import errno
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from brain import commands
 from brain.kv import TXN_OPERATIONS_MAX
@@ -23,9 +22,7 @@ from kernel.turns import Turns
 
 from ..ports import Ports
 from .store import StoreAccess, put
-
-if TYPE_CHECKING:  # The program ``etcd`` imports this module, and needs no unit files.
-    from .identity import Identity
+lazy from .identity import Identity
 
 logger = logging.getLogger("argosy.machine")
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, ClassVar
+from typing import Annotated, ClassVar
 
 from msgspec import Struct
 
 from fleet.version import RESUMES_WAITS, Since
 from kernel.errors import BadRequest
-
-if TYPE_CHECKING:
-    from fleet.unitfile.dropins import Origins
+lazy from fleet.unitfile.dropins import Origins, merge
 
 #: The most entries on a page of a listing, and the longest text to search for.
 PAGE_MAX = 500
@@ -96,8 +94,6 @@ class UnitFile(Struct, frozen=True, omit_defaults=True):
 
     def merged(self) -> tuple[str, Origins]:
         """The file with its drop-ins, and where its lines came from; raises ``UnitFileError``."""
-        from fleet.unitfile.dropins import merge  # most commands of a client read no file
-
         of_instances = {instance: _parts(own) for instance, own in self.instances.items()}
         return merge(self.path, self.content, self.parts, of_instances)
 

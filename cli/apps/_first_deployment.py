@@ -15,6 +15,7 @@ from actors.operator.verbs._app_project import FIND, Relative
 from fleet.apps.clones._preview_routes import service_of
 from fleet.apps.project import Note, Project
 from fleet.wording import first_of
+lazy from actors.operator.seen import Seen, picked
 
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
@@ -55,8 +56,6 @@ def check(session: ClientSession, project: Project, units: Units, is_named: bool
         if any(map(_is_at_stake, _without_strangers(project, units, others))):
             die("nothing was deployed; a script must choose with --name", FAILED)
         return [Note("", fact, is_warning=True)]
-    from actors.operator.seen import Seen, picked  # Most deployments ask nothing.
-
     seen = Seen.of(FIND(name), picked(found, "exists", "lacks_release"))
     confirm(session, app_verbs.DEPLOY.name, seen, "nothing was deployed", f"Deploy {name} as a separate application?")
     return []

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import re
 import sys
-from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+from msgspec import Struct
 
 from actors.operator.verbs._app_project import FIND, Found, Relative
 from fleet.apps.records import Checkout
 from fleet.cluster._name import ANY_CLUSTER
+lazy from fleet.apps.clones._preview_routes import service_key
+lazy from fleet.apps.project import ProjectError
 
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn
 from . import _cluster_name
 lazy from ..confirmation import agrees
-
-if TYPE_CHECKING:
-    from .compose import Heading
+lazy from .compose import Heading, heading_in
 
 _NAME = re.compile(r"(?![0-9]+$)[a-z0-9-]+")
 _COMPOSE_FILES = "*compose.y*ml"
@@ -28,8 +27,7 @@ _COMPOSE_FILES = "*compose.y*ml"
 _UNIT_FILES = ("*.service", "*.timer", "*.container", "*.pod")
 
 
-@dataclass(frozen=True, slots=True)
-class OwnProject:
+class OwnProject(Struct, frozen=True):
     """The project in the current directory."""
 
     session: ClientSession
@@ -148,11 +146,6 @@ def find_project(session: ClientSession, first: str | None, takes: str, for_prev
             return None
         if look_up(session, first).exists:
             return None
-    from fleet.apps.clones._preview_routes import service_key
-    from fleet.apps.project import ProjectError
-
-    from .compose import heading_in  # It is slow to import.
-
     try:
         heading = heading_in(folder)
     except (ProjectError, OSError) as error:

@@ -28,6 +28,7 @@ from .compose import Heading
 from .data import checkout_of
 from .folder import Units
 from .options import DeployOptions
+lazy from ..commands.app_clone import await_copy, require_data
 
 #: The variables that the Compose file of a preview can interpolate.
 URL_VARIABLE = "ARGOSY_PREVIEW_URL"
@@ -106,8 +107,6 @@ def _source_of(session: ClientSession, project: Project) -> str:
 
 def _await_preview(session: ClientSession, source: str, name: str, branch: verbs.Branch, is_quiet: bool) -> Preview:
     """Ask for a preview until it exists.  It waits for a release of production, even one that spoils its copy."""
-    from ..commands.app_clone import await_copy, require_data
-
     deadline = deadline_of(session)
     if math.isinf(deadline):
         deadline = time.monotonic() + WAIT_S

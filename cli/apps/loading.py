@@ -6,9 +6,6 @@ images, files and secrets, so that those files alone define the release, and upl
 
 from __future__ import annotations
 
-# Most projects have no writable mounts of their own files, and no empty `user`.
-__lazy_modules__ = ["cli.apps._image_users", "cli.apps._mount_owners", "cli.apps.local_files"]
-
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -32,6 +29,7 @@ from fleet.unitfile.container.private_values import is_their_secret
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import VERSION, is_older, sort_key
+lazy from actors.operator.verbs import ingress as ingress_verbs
 
 from ..files.imports import fill_volumes, imports_of
 from ..files.secret_versions import pin_secrets
@@ -42,14 +40,14 @@ from ..machine_versions import machine_versions
 from ..session import USAGE, ClientSession, die, warn
 from ..units.origins import commit_of
 from . import edits
-from ._image_users import image_uids
-from ._mount_owners import set_owners
 from .compose import Translator, compose_file, read_translator
 from .consent import Consent
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
 from .deployed import lost_isolation, networks_to_join, read_deployed, read_waiting
 from .folder import Units, read_folder, units_of
-from .local_files import review
+lazy from ._image_users import image_uids
+lazy from ._mount_owners import set_owners
+lazy from .local_files import review
 
 #: A note that every Compose project gets, about a difference from Docker Compose.
 _VARIABLES = Note("", "containers also get INVOCATION_ID and variables named ARGOSY_*")
@@ -191,8 +189,6 @@ def _keep_adopted_routes(session: ClientSession, project: Project) -> None:
     The caller has given neither ``--adopt-routes`` nor ``--no-adopt-routes``, and a forgotten option must not take a
     site down.
     """
-    from actors.operator.verbs import ingress as ingress_verbs  # It is slow to import, and few projects get here.
-
     offered = set(project.offered_routes)
     for row in session.fetch(ingress_verbs.LIST.query(endpoints_max=0)).routes:
         if row.route in offered and row.service.partition(".")[2] == project.name:

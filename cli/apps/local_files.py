@@ -5,17 +5,11 @@
 
 from __future__ import annotations
 
-# These are slow to import, and needed only after a host has refused a question.
-__lazy_modules__ = ["actors.operator.access", "actors.operator.verbs"]
-
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from shlex import quote
 
-from actors.operator.access import Forbidden
 from actors.operator.verb import is_unknown_verb
-from actors.operator.verbs import app_backup as app_backup_verbs
-from actors.operator.verbs import file as file_verbs
 from fleet.apps.harms.evidence import LocalChanges
 from fleet.apps.local_mounts import OPTION, LocalMount
 from fleet.apps.project import Note, Project
@@ -26,6 +20,9 @@ from fleet.unitfile import pins
 from kernel import presence
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.operator.access import Forbidden
+lazy from actors.operator.verbs import app_backup as app_backup_verbs
+lazy from actors.operator.verbs import file as file_verbs
 
 from ..files.git_standings import Repositories
 from ..files.shipping import Shipment

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
+lazy from fleet.apps import closed_ports, local_mounts, stored_routes
+lazy from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
+
 from ..output import show
 from ..session import USAGE, die
-
-if TYPE_CHECKING:  # These are slow to import, and most ``app`` commands do not need them.
-    from fleet.apps.choices import Changes, Choice
-
-    from .data import AdoptOptions
+lazy from .data import AdoptOptions
 
 
 class ProjectOptions(Struct, frozen=True, kw_only=True):
@@ -40,9 +38,6 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
 
     def changes(self) -> Changes:
         """Return the changes to the stored choices, or exit with an error if two options contradict each other."""
-        from fleet.apps import local_mounts, stored_routes
-        from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
-
         added: list[Choice] = []
         removed: list[ChoiceKey] = []
         for option in self.routes:
@@ -66,8 +61,6 @@ class ProjectOptions(Struct, frozen=True, kw_only=True):
 
 
 def _closed_port(flag: str, option: str) -> Choice:
-    from fleet.apps import closed_ports
-
     try:
         return closed_ports.parse(option).choice
     except ValueError as error:
@@ -97,8 +90,6 @@ class ReleaseOptions(ProjectOptions, frozen=True, kw_only=True):
 
     def adoption(self) -> AdoptOptions:
         """Return the options about existing data, or exit with an error if they contradict each other."""
-        from .data import AdoptOptions
-
         if self.adopt_project and self.no_adopt:
             die("--adopt-project and --no-adopt exclude each other", USAGE)
         return AdoptOptions(

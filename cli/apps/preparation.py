@@ -17,6 +17,7 @@ from .consent import Consent, NewChoices
 from .folder import Units
 from .options import DeployOptions, PlanOptions, ReleaseOptions
 from .target import Target
+lazy from .rehearsals import require_live
 
 
 def for_plan(session: ClientSession, options: PlanOptions) -> tuple[DeployArguments, list[Note]]:
@@ -41,8 +42,6 @@ def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[Depl
     """Return a release and its notes, and send the cluster the images, files, secrets and data that it needs."""
     target, project, units = _load(session, options)
     if options.rehearse:
-        from .rehearsals import require_live
-
         require_live(session, project.name)
     about_name = _first_deployment.check(session, project, units, bool(target.name), is_plan=False)
     consent = Consent(asks=can_ask(), accepted=list(options.accepted))

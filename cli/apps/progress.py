@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, NoReturn
 
 import click
 import msgspec
+lazy from rich.live import Live
 
 from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
@@ -24,12 +25,14 @@ from fleet.causes import Cause, cause_of_old_message
 from kernel.one_line import as_shown
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from fleet.unitfile import parser
 
 from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
 from ..output.show import ColumnsOf
 from ..session import FAILED, UNREACHABLE, ClientSession, die, warn
 from ._start_logs import StartLogs
+lazy from ..output import screen
 
 #: The maximum seconds for which a host holds a status request while waiting for a change.
 POLL_S = 2.0
@@ -279,8 +282,6 @@ class _StopWarning(NamedTuple):
 
 def _stop_warning(session: ClientSession, unit: str) -> _StopWarning:
     """Return the warning that suits a unit's file, or Docker's defaults if that cannot be read."""
-    from fleet.unitfile import parser
-
     try:
         spec = parser.load_shared(unit, session.try_fetch(unit_verbs.CAT.query(unit), LOG_S))
     except RemoteError, ClientTimeout, UnreachableError, ValueError:
@@ -372,10 +373,6 @@ def _display(is_quiet: bool, is_brief: bool = False) -> Iterator[Callable[[list[
     if is_quiet:
         yield lambda rows: None
     elif sys.stdout.isatty():
-        from rich.live import Live
-
-        from ..output import screen
-
         with Live(console=screen.console, auto_refresh=False, transient=is_brief) as live:
 
             def redraw(rows: list[ServiceRow]) -> None:

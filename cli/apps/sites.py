@@ -19,6 +19,7 @@ from transport.errors import RemoteError
 
 from ..output import show
 from ..session import ClientSession
+lazy from . import visitors
 
 #: The most lines about the sites after a release that changes no route.
 _BRIEF_LINES_MAX = 4
@@ -51,8 +52,6 @@ def checked(session: ClientSession, answer: object) -> list[Site]:
 
 def note_visitors(session: ClientSession, sites: Sequence[Site]) -> None:
     """Add to each site whether its visitors would follow a failover."""
-    from . import visitors
-
     notes = visitors.notes(session, look_up, {site.host for site in sites}) if sites else {}
     for site in sites:
         site.visitors = notes.get(site.host, "")

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-# A deployment uses this module too, but checks no destinations.
-__lazy_modules__ = ["cli.doctor.destinations"]
-
 from collections.abc import Iterator, Sequence
 
 from msgspec import to_builtins
@@ -15,11 +12,11 @@ from fleet.troubles.report import Problem, by_fix
 from fleet.troubles.survival import Survival
 from fleet.wording import counted
 
-from ..doctor.destinations import with_destinations
 from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import UNREACHABLE, ClientSession
 from . import _summary, sites
+lazy from ..doctor.destinations import with_destinations
 
 APP_TABLE: ColumnsOf[app_verbs.AppRow] = [
     ("APP", lambda row: row.app),

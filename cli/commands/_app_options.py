@@ -12,6 +12,7 @@ import click
 from ..apps.options import ProjectOptions
 from ..output import show
 from . import complete
+lazy from ..apps.compose import FILE_NAMES
 
 pull_option = click.option(
     "--pull", is_flag=True, help="Pull the latest image for each tag, and the base images of builds."
@@ -100,8 +101,6 @@ def _path_or_here(context: click.Context, parameter: click.Parameter, path: Path
     """
     if path is not None or context.resilient_parsing:
         return path
-    from ..apps.compose import FILE_NAMES
-
     only_reads = context.command.name == "plan" and context.params.get("push") is not True
     if not only_reads and not show.is_for_person():
         raise click.UsageError(

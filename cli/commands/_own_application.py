@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+
+lazy from fleet.apps.clones._preview_routes import clone_name
 
 from ..session import ClientSession
 from ..usage.help import Command
 from ..usage.rewriting import HAS_MOVED_OPTIONS, value_counts, values_after
 from . import complete
-
-if TYPE_CHECKING:
-    from ..apps._own_project import OwnProject
+lazy from ..apps._own_project import OwnProject, find_project
 
 _PREVIEW = f"{__name__}.preview"
 _PROJECT = f"{__name__}.project"
@@ -65,8 +65,6 @@ class ProjectCommand(Command):
         options, words = self._split(args)
         session = ctx.find_object(ClientSession)
         if session is not None and not ctx.resilient_parsing and set(options).isdisjoint(ctx.help_option_names):
-            from ..apps._own_project import find_project
-
             for_preview = any(option.partition("=")[0] == "--preview" for option in options)
             project = find_project(session, words[0] if words else None, self._takes(len(words)), for_preview)
             if project is not None:
@@ -86,8 +84,6 @@ class ProjectCommand(Command):
         """Check that the command may go without the name, and choose the preview."""
         project: OwnProject | None = ctx.meta.pop(_PROJECT, None)
         if (preview := ctx.meta.pop(_PREVIEW, None)) is not None:
-            from fleet.apps.clones._preview_routes import clone_name
-
             try:
                 ctx.params["name"] = clone_name(ctx.params["name"], preview)
             except ValueError as error:

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.operator.seen import Seen, picked
+lazy from actors.operator.verbs.ingress import OUTAGES, Outages, OutagesArguments
+lazy from fleet.troubles._starts_at_work import describe_starts
 
 from ..output import show
 from ..session import ClientSession, warn
-
-if TYPE_CHECKING:
-    from actors.operator.seen import Seen
-    from actors.operator.verbs.ingress import Outages, OutagesArguments
 
 #: The seconds for which a warning may hold up its command.
 _ANSWER_S = 5.0
@@ -33,15 +31,10 @@ def warn_of_outages(
 
     The starts at work that need it are named too.
     """
-    from actors.operator.seen import Seen, picked
-    from actors.operator.verbs.ingress import OUTAGES, OutagesArguments
-
     arguments = OutagesArguments(all_sites, tuple(units), app, tuple(services), machine)
     outages = _ask(session, arguments)
     _warn_of(outages.about_sites(cause))
     if machine and outages.starts:
-        from fleet.troubles._starts_at_work import describe_starts
-
         warn(show.cell(f"the drain waits for {describe_starts(outages.starts)}"))
     _warn_of(outages.about_starts(cause))
     if not outages.down and not outages.impaired:
@@ -59,16 +52,12 @@ def warn_of_starts(
     metadata: dict[str, str] | None = None,
 ) -> None:
     """Name the starts at work that need what is selected, for a command after which that runs again."""
-    from actors.operator.verbs.ingress import OutagesArguments
-
     arguments = OutagesArguments(False, tuple(units), app, tuple(services), machine, metadata or {})
     _warn_of(_ask(session, arguments).about_starts("this"))
 
 
 def _ask(session: ClientSession, arguments: OutagesArguments) -> Outages:
     """Errors are left to the command itself."""
-    from actors.operator.verbs.ingress import OUTAGES, Outages
-
     if session.is_http:
         return Outages()
     try:

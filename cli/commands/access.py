@@ -15,6 +15,7 @@ from actors.operator.verbs import access as access_verbs
 from fleet.records import Role
 from fleet.unitfile import syntax
 from transport.context import Context
+lazy from transport import ca, tls
 
 from ..output import show
 from ..output.show import Answer, Table
@@ -120,8 +121,6 @@ def access_grant(
     if wants_token:
         answer = session.call(grant())
         return Answer(answer, answer["token"])
-    from transport import ca, tls
-
     file = out or Path(f"{name}.toml")
     if file.exists():
         die(f"--out {file}: exists already; remove it, or name another file", USAGE)

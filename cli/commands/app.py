@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 from msgspec import to_builtins
@@ -15,6 +14,10 @@ from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DataRollbackArguments, ReleaseRow
 from fleet.apps.records import KEEP_MAX, KEEP_MIN, RELEASES_KEPT
 from fleet.version import BACKS_UP_RELEASES
+lazy from actors.operator.verbs.app_service import RESTART
+lazy from fleet.apps import stored_routes
+lazy from fleet.apps.project import ProjectError
+lazy from fleet.apps.stored_routes import ListedRoute
 
 from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
 from ..apps.options import ConvertOptions, DeployOptions, PlanOptions
@@ -46,9 +49,22 @@ from .options import (
     pass_session,
     tests_option,
 )
-
-if TYPE_CHECKING:
-    from fleet.apps.stored_routes import ListedRoute
+lazy from ..apps import compose, conversion, loading, preparation, rehearsals
+lazy from ..apps._interruptions import state_release, stated
+lazy from ..apps._previews import open_preview
+lazy from ..apps.deployed import read_deployed
+lazy from ..apps.plan_report import Detail, PlanReport
+lazy from ..apps.removal import count_down
+lazy from ..apps.rollbacks import begin_data_rollback
+lazy from ..following import Advice, going_on, has_default_timeout
+lazy from ._app_output import describe_relapse, follow_release
+lazy from ._app_previews import app_previews, remove_preview
+lazy from .app_clone import app_clone
+lazy from .app_maintenance import app_maintenance
+lazy from .app_services import COMMANDS
+lazy from .app_updates import app_rehearsals, app_update
+lazy from .backups.app import app_backup, app_backups, app_restore, back_up_now
+lazy from .logs import app_logs
 
 _ROUTE_COLUMNS: ColumnsOf[ListedRoute] = [
     ("ROUTE", lambda row: row.route),
@@ -98,16 +114,7 @@ def _rehearsed(release: ReleaseRow) -> str:
 
 def _lazy_commands() -> Iterator[click.Command]:
     """Yield the subcommands whose modules are slow to import, so that they are loaded only when they are needed."""
-    from .app_services import COMMANDS
-
     yield from COMMANDS
-    from ._app_previews import app_previews
-    from .app_clone import app_clone
-    from .app_maintenance import app_maintenance
-    from .app_updates import app_rehearsals, app_update
-    from .backups.app import app_backup, app_backups, app_restore
-    from .logs import app_logs
-
     yield from (app_backup, app_backups, app_clone, app_logs, app_maintenance, app_rehearsals, app_restore, app_update)
     yield app_previews
 
@@ -136,10 +143,6 @@ def app_convert(options: ConvertOptions) -> None:
 
     This command needs no cluster. Deploying the folder is equivalent to deploying the Compose file.
     """
-    from fleet.apps.project import ProjectError
-
-    from ..apps import compose, conversion, loading
-
     try:
         conversion.check_target(options.out)
         project = compose.read_compose(
@@ -176,9 +179,6 @@ def app_plan(session: ClientSession, options: PlanOptions) -> None:
     Exits with 0 if nothing would change, with 1 if something would, with 2 on an error. PATH defaults to the Compose
     file in the current directory.
     """
-    from ..apps import preparation
-    from ..apps.plan_report import Detail, PlanReport
-
     try:
         release, notes = preparation.for_plan(session, options)
         plan = session.fetch(app_verbs.PLAN.query_of(release))
@@ -233,10 +233,6 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     command is interrupted. If a step fails, the whole release is rolled back, and the command exits with 1. In a
     terminal, PATH defaults to the Compose file in the current directory.
     """
-    from ..apps import preparation
-    from ..apps.plan_report import Detail, PlanReport
-    from ._app_output import follow_release
-
     if options.tests and not options.rehearse:
         die("--test needs --rehearse", USAGE)
     if options.backup and options.no_backup:
@@ -244,22 +240,16 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
     session.waits_for_quorum = True
     preview = None
     if options.preview is not None:
-        from ..apps._previews import open_preview
-
         options, preview = open_preview(session, options)
     release, notes = preparation.for_deployment(session, options)
     about_data = require_usable_data(session, release, options.allow_incompatible_data)
     if options.rehearse:
-        from ..apps import rehearsals
-
         plan = rehearsals.plan_of(session, release, options.backup)
     else:
         if options.backup and not why_off([BACKS_UP_RELEASES], session.machines()):
             release = replace(release, needs_backup=True)
         elif options.backup and (planned := session.fetch(app_verbs.PLAN.query_of(release))).changes:
             # A voter of the earlier version cannot let a release wait for its backup.
-            from .backups.app import back_up_now
-
             release = replace(release, backed_up=back_up_now(session, release.name, planned.release))
         plan = session.fetch(app_verbs.DEPLOY.query_of(release))
     plan.warnings.extend(about_data)
@@ -331,14 +321,8 @@ def app_rollback(
     With --data, which only administrators may use, the application is stopped, and its volumes return to their state
     before the bad release or the mistaken `argosy app restore`. The data that this replaces is kept for 7 days.
     """
-    from ..apps._interruptions import state_release
-    from ..apps.plan_report import Detail, PlanReport
-    from ._app_output import describe_relapse, follow_release
-
     warn_of_starts(session, app=name)
     if data:
-        from ..apps.rollbacks import begin_data_rollback
-
         plan, rollback = begin_data_rollback(
             session, DataRollbackArguments(name, to, before, leave, no_keep, old_routes=old_routes), yes
         )
@@ -402,10 +386,6 @@ def app_routes(session: ClientSession, name: str) -> Answer:
 
     A route from `deploy --route` is stored with the application, until `deploy --no-route` removes it.
     """
-    from fleet.apps import stored_routes
-
-    from ..apps.deployed import read_deployed
-
     deployed = read_deployed(session, name)
     if deployed is None:
         die(f"{show.cell(name)} has no live release; 'argosy app list' shows the applications", FAILED)
@@ -456,11 +436,6 @@ def app_restart(
 
     Dependencies restart first, and independent services together. Jobs are not run again.
     """
-    from actors.operator.verbs.app_service import RESTART
-
-    from ..apps._interruptions import stated
-    from ..following import Advice, going_on, has_default_timeout
-
     warn_of_starts(session, app=name, services=services)
     is_patient = has_default_timeout()
     query = app_verbs.RESTART.query(name, session.timeout, no_block, awaits_starts=is_patient)
@@ -500,13 +475,9 @@ def app_remove(
     Scheduled backups stop, but existing backups are kept. A clone is always removed with its volumes and secrets.
     """
     if preview is not None:
-        from ._app_previews import remove_preview
-
         return remove_preview(session, name, preview, no_block)
     warn_of_outages(session, app=name)
     if volumes and not yes and show.is_for_person():
-        from ..apps.removal import count_down
-
         count_down(session, name)
     query = app_verbs.REMOVE.query(name, within=session.timeout, no_block=no_block, volumes=volumes, secrets=secrets)
     reply = session.fetch_reply(query, session.timeout + 5)

@@ -24,6 +24,7 @@ from ..session import FAILED, USAGE, ClientSession, die, warn
 from ._own_application import ProjectCommand, application_argument
 from .backups.app import REPOSITORY_S
 from .options import answers, no_block_option, pass_session
+lazy from ..output.screen import phases
 
 #: Seconds for which a host holds back its answer while the copy goes on.
 _POLL_S = 2.0
@@ -104,8 +105,6 @@ def await_copy(session: ClientSession, made: Clone) -> Clone:
 def _display() -> Iterator[Callable[[CopyProgress], None]]:
     """A bar in a terminal; otherwise a line for each volume, and now and then for a long copy."""
     if sys.stderr.isatty():
-        from ..output.screen import phases
-
         with phases() as draw:
             yield lambda copied: draw(show.cell(copied.volumes), copied.done_bytes, copied.total_bytes)
         return

@@ -14,6 +14,8 @@ import click
 
 from actors.operator.verbs import app_service as verbs
 from fleet.sessions import Execute, RunOptions
+lazy from actors.operator.verbs import access as access_verbs
+lazy from fleet.unitfile.environment import read
 
 from ..apps.containers import exchange_with, first_running, nearest, one_off, running
 from ..output import show
@@ -26,6 +28,9 @@ from . import complete
 from ._own_application import Effect, ProjectCommand, application_argument, preview_option
 from ._site_outages import warn_of_outages
 from .options import answers, no_block_option, pass_session
+lazy from ..apps import forwarding
+lazy from ..apps.copying import Copier
+lazy from ..following import has_default_timeout
 
 _REMOTE_PATH = re.compile(r"(\w[\w.-]*):(.+)", re.DOTALL)
 _service = click.argument("service", shell_complete=complete.services)
@@ -54,8 +59,6 @@ def _variables(_: click.Context, __: click.Parameter, given: tuple[str, ...]) ->
 
 
 def _from_files(_: click.Context, __: click.Parameter, files: tuple[IO[bytes], ...]) -> list[str]:
-    from fleet.unitfile.environment import read
-
     found = []
     for file in files:
         try:
@@ -222,8 +225,6 @@ def app_start(session: ClientSession, name: str, services: tuple[str, ...], no_b
 
     Completed jobs are not run again.
     """
-    from ..following import has_default_timeout
-
     query = verbs.START.query(name, session.timeout, no_block, services, awaits_starts=has_default_timeout())
     rows = session.fetch_reply(query, session.timeout + 5).plain
     return Answer(rows, Table(rows, show.UNIT_COLUMNS))
@@ -273,8 +274,6 @@ def app_cp(
     One of SRC and DEST is SERVICE:PATH; the other is a local path, or - for a tar archive. Uploads go to all replicas,
     and downloads come from the first. You can also copy to and from the volumes of a stopped service.
     """
-    from ..apps.copying import Copier
-
     origin, target = (_REMOTE_PATH.fullmatch(path) for path in (source, destination))
     if (remote := origin or target) is None or (origin and target):
         die("exactly one of SRC and DEST must be SERVICE:PATH; write a local name with a colon as ./NAME", USAGE)
@@ -310,10 +309,6 @@ def app_forward(session: ClientSession, name: str, service: str, ports: str, ind
 
     The service does not have to publish PORT. LOCAL defaults to PORT; 0 picks a free port.
     """
-    from actors.operator.verbs import access as access_verbs
-
-    from ..apps import forwarding
-
     found = re.fullmatch(r"(?:([0-9]{1,5}):)?([0-9]{1,5})", ports)
     local, port = (int(found[1] or found[2]), int(found[2])) if found else (0, 0)
     if not port or max(local, port) > 65_535:

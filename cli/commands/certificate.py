@@ -13,6 +13,9 @@ import click
 
 from actors.operator.verbs import certificate as certificate_verbs
 from fleet.wording import first_of
+lazy from kernel.text import TextError, decode
+lazy from runners.ingress.certificate_files import Contents, no_passphrase
+lazy from runners.ingress.chain import assemble
 
 from ..output.show import Answer, Columns, Table, age, cell, day, stamp
 from ..session import USAGE, ClientSession, die
@@ -79,9 +82,6 @@ def certificate_add(session: ClientSession, files: tuple[str, ...], name: str, p
     The files hold the certificate, its chain and its key, in any order, as PEM, DER or PKCS #12; - is standard input.
     The certificate is used for every route whose host name it covers.
     """
-    from runners.ingress.certificate_files import Contents
-    from runners.ingress.chain import assemble
-
     contents = Contents()
     try:
         for file in files:
@@ -113,9 +113,6 @@ def _read(file: str) -> bytes:
 
 def _passphrase(file: str | None, encrypted: str) -> bytes:
     """The first line of a file, or what is typed at a prompt."""
-    from kernel.text import TextError, decode
-    from runners.ingress.certificate_files import no_passphrase
-
     if file is not None:
         try:
             return decode(_read(file)).partition("\n")[0].encode()

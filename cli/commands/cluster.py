@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from msgspec import to_builtins
@@ -12,6 +12,9 @@ from actors.operator.verbs import metrics as metrics_verbs
 from fleet.monitoring.discovery import Target
 from fleet.monitoring.listener import DISCOVERY_PATH, METRICS_PORT
 from fleet.unitfile import syntax
+lazy from actors.operator.verbs import identity as identity_verbs
+lazy from actors.operator.verbs.cluster_status import MemberRow
+lazy from fleet.operation_row import Operation
 
 from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
@@ -22,10 +25,12 @@ from ._costs import warn_of_costs
 from .lazy import LazyGroup
 from .machine import machine_remove
 from .options import answers, lists, pass_session
-
-if TYPE_CHECKING:
-    from actors.operator.verbs.cluster_status import MemberRow
-    from fleet.operation_row import Operation
+lazy from .backups.cluster import cluster_backup, cluster_backups
+lazy from .backups.rebuild import cluster_rebuild
+lazy from .join import cluster_add, cluster_token, cluster_user_data
+lazy from .recovery import cluster_recover, cluster_takeover, snapshot
+lazy from .settings import cluster_apply, cluster_export
+lazy from .upgrade import cluster_upgrade
 
 #: The most machines with a different system that the status names.
 DRIFT_SHOWN = 10
@@ -59,13 +64,6 @@ _MOVE_COLUMNS: ColumnsOf[cluster_verbs.MoveRow] = [
 
 
 def _more_commands() -> list[click.Command]:
-    from .backups.cluster import cluster_backup, cluster_backups
-    from .backups.rebuild import cluster_rebuild
-    from .join import cluster_add, cluster_token, cluster_user_data
-    from .recovery import cluster_recover, cluster_takeover, snapshot
-    from .settings import cluster_apply, cluster_export
-    from .upgrade import cluster_upgrade
-
     backups = [cluster_backup, cluster_backups, cluster_rebuild, cluster_export, cluster_apply]
     recoveries = [snapshot, cluster_takeover, cluster_recover]
     return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, *recoveries, *backups]
@@ -122,8 +120,6 @@ def cluster_status(session: ClientSession) -> Answer:
 @pass_session
 def cluster_authority(session: ClientSession) -> None:
     """Print the cluster's CA certificate, for TLS clients."""
-    from actors.operator.verbs import identity as identity_verbs
-
     click.echo(session.fetch(identity_verbs.AUTHORITY.query()).certificate.decode(), nl=False)
 
 

@@ -10,16 +10,14 @@ import re
 import threading
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+lazy from click.shell_completion import CompletionItem
+
+lazy from actors.operator.verbs import name as name_verbs
+lazy from actors.operator.verbs.name import Kind
 
 from ..session import ClientSession, default_dir
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
-
-    from actors.operator.verbs.name import Kind
 
 #: Seconds to wait for the cluster, name resolution included.
 WAIT_S = 1.5
@@ -30,8 +28,6 @@ _OFFERED = re.compile(r"[\w/][\w./:@\\+-]{0,300}\Z")
 def units(context: click.Context, _: click.Parameter, typed: str) -> list[str] | list[CompletionItem]:
     """Units and templates; files after a slash, because a path may stand for its unit."""
     if "/" in typed:
-        from click.shell_completion import CompletionItem
-
         return [CompletionItem(typed, type="file")]
     return _names(context, "unit", typed)
 
@@ -69,8 +65,6 @@ def _expanded(word: str) -> str:
 
 
 def _names(context: click.Context, kind: Kind, prefix: str, app: str = "") -> list[str]:
-    from actors.operator.verbs import name as name_verbs
-
     given = context.find_root().params
     session = ClientSession(_expanded(given.get("context") or ""), _expanded(given.get("endpoint") or ""))
     found: list[str] = []

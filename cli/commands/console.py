@@ -12,6 +12,7 @@ from actors.operator.verbs import cluster as cluster_verbs
 
 from ..session import FAILED, USAGE, ClientSession, default_context, die
 from .options import pass_session
+lazy from ..console import launch
 
 #: The longest link, in characters.
 LINK_CHARS_MAX = 8192
@@ -36,8 +37,6 @@ def console(session: ClientSession, link: str, port: int, no_browser: bool, has_
     The console runs with your role until you press Ctrl-C. It listens on 127.0.0.1, and accepts connections only from
     your own user. To open a view that somebody has shared, pass its URL, or the part starting at #, as LINK.
     """
-    from ..console import launch
-
     fragment = fragment_of(link)
     session.call(cluster_verbs.VERSION())  # fail here if the cluster cannot be reached, or refuses the caller
     context = Path(session.context or default_context())

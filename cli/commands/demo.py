@@ -8,6 +8,8 @@ import click
 
 from ..session import USAGE, die
 from .options import directory
+lazy from ..demo import failover, update
+lazy from ..demo.wordpress import play
 
 
 @click.command()
@@ -30,12 +32,8 @@ def demo(folder: str, offset: int, once: bool, engine: str, store: str | None, a
     if sum(map(bool, (engine, store, app))) > 1:
         die("--engine, --store and --app exclude each other", USAGE)
     if app:
-        from ..demo.wordpress import play
-
         raise SystemExit(play.run(Path(folder).absolute(), offset, once))
-    from ..demo.failover import run
-
-    raise SystemExit(run(Path(folder).absolute(), offset, once, engine, store or ""))
+    raise SystemExit(failover.run(Path(folder).absolute(), offset, once, engine, store or ""))
 
 
 @click.command("demo-update")
@@ -47,6 +45,4 @@ def demo_update(folder: str, offset: int, once: bool) -> None:
 
     Then a broken version is released, and the first machine that tries it rolls back automatically.
     """
-    from ..demo.update import run
-
-    raise SystemExit(run(Path(folder).absolute(), offset, once))
+    raise SystemExit(update.run(Path(folder).absolute(), offset, once))

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 import msgspec
+lazy from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from actors.operator.verb import Query
 from actors.operator.verbs import deploy as deploy_verbs
@@ -23,6 +24,9 @@ from ..units.arguments import as_name
 from . import complete
 from ._site_outages import warn_of_outages, warn_of_starts
 from .options import answers, as_json_option, lists, no_block_option, pass_session
+lazy from ..files.shipping import ship_files
+lazy from ..output import screen
+lazy from ..units.files import read_files, with_builds
 
 #: Phases of a rollout that are final, or that only an operator ends.
 _SETTLED = ("done", "rolled-back", "failed", "paused", "waiting")
@@ -69,9 +73,6 @@ def unit_update(session: ClientSession, files: tuple[str, ...], policy: str, no_
     Instances that do not become healthy are rolled back.  Exits with 1 when an update was rolled
     back, paused or failed.
     """
-    from ..files.shipping import ship_files
-    from ..units.files import read_files, with_builds
-
     found = with_builds(session, ship_files(session, read_files(files)))
     warn_of_starts(session, units=[file.name for file in found])
     answer = session.call(deploy_verbs.UPDATE(files=found, policy=policy))
@@ -133,10 +134,6 @@ def watch_rollout(session: ClientSession, name: str, no_block: bool, is_quiet: b
     """Follow a rollout until it settles: a bar in a terminal, a line for each change when piped."""
     if no_block:
         return _as_json(session.fetch(deploy_verbs.ROLLOUT.query(unit=name)))
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
-
-    from ..output.screen import console
-
     columns = (
         TextColumn("{task.description}", markup=False),
         BarColumn(),
@@ -144,9 +141,9 @@ def watch_rollout(session: ClientSession, name: str, no_block: bool, is_quiet: b
         TimeElapsedColumn(),
         TextColumn("{task.fields[detail]}", markup=False),
     )
-    has_bar = console.is_terminal and not is_quiet
+    has_bar = screen.console.is_terminal and not is_quiet
     printed = ""
-    with Progress(*columns, console=console, transient=True, disable=not has_bar) as bar:
+    with Progress(*columns, console=screen.console, transient=True, disable=not has_bar) as bar:
         task = bar.add_task(name, detail="")
 
         def display(row: RolloutRow) -> None:

@@ -27,6 +27,7 @@ from ..output.show import Answer
 from ..output.terminal import visible_line
 from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, default_context, die, print_json
 from .options import as_json_option, pass_session
+lazy from ..doctor.edits import with_edits
 
 _STYLES = {Severity.CRITICAL: "bold red", Severity.WARNING: "bold yellow"}
 
@@ -78,8 +79,6 @@ def doctor(
         return
     report = Examination(session, [check for check in Check if check not in skip]).run()
     if any(problem.app for problem in report.findings) and not _is_emergency(report):
-        from ..doctor.edits import with_edits  # The parser of unit files is slow to import.
-
         report = with_edits(session, report)
     if not _is_emergency(report):
         completed = {finding.id: finding for finding in with_destinations(session, report.findings)}

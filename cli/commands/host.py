@@ -35,10 +35,10 @@ def start(path: str | None, **flags: Any) -> None:
     ARGOSY_DATA_DIR.
     """
     with garbage_collector.importing():
-        from host.membership import HostError
-        from host.process import run
+        from host.membership import HostError  # noqa: PLC0415
+        from host.process import run  # noqa: PLC0415
 
-        from ..output.host_log import log_to_stderr
+        from ..output.host_log import log_to_stderr  # noqa: PLC0415
 
     problems: list[str] = []
     flags["metadata"] = parse_metadata(flags["metadata"], problems)

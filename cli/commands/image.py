@@ -18,6 +18,9 @@ from ..session import FAILED, ClientSession, die
 from ..usage.help import Group
 from . import complete
 from .options import answers, as_json_option, lists, pass_session
+lazy from ..images import docker
+lazy from ..images.archive import open_archive
+lazy from ..images.push import push, push_from_engine
 
 #: Seconds that the machines have to remove images.
 PRUNE_S = 300.0
@@ -54,10 +57,6 @@ def image_push(session: ClientSession, name: str, tag: str, path: Path | None, a
     Only the layers that the cluster lacks are sent.  Units that are submitted or updated afterwards with this tag in
     Image= run exactly this image.
     """
-    from ..images import docker
-    from ..images.archive import open_archive
-    from ..images.push import push, push_from_engine
-
     try:
         if path is None:
             outcome = push_from_engine(session, docker.image_id(name), tag or name, False, not as_json)

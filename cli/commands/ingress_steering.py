@@ -25,6 +25,7 @@ from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.durations import Duration
 from ..usage.help import Group
 from .options import answers, pass_session
+lazy from ..tour import Visitor, tour
 
 #: A line with what looks like a comment after its value, unless all of that is in quotes.
 _COMMENT_IN_VALUE = re.compile(r"""(?!#|[^=]*=\s*("[^"]*"|'[^']*')$).*\s#""")
@@ -184,8 +185,6 @@ def ingress_test(session: ClientSession, url: str, yes: bool) -> Answer:
     Each move breaks open connections. URL is fetched from this computer, at the floating address. The address returns
     to its present holder at the end, even if this command is killed.
     """
-    from ..tour import Visitor, tour
-
     plan = session.fetch(steering_verbs.PLAN_TOUR.query())
     try:
         visitor = Visitor(url, plan.addresses)

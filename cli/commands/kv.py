@@ -19,6 +19,9 @@ from ..session import FAILED, UNREACHABLE, USAGE, ClientSession, die
 from ..usage.durations import Duration
 from ..usage.help import Group
 from .options import answers, as_json_option, lists, pass_session
+lazy from ..kv import watch_exec
+lazy from ..kv.keys import SourceError, http_keys
+lazy from ..kv.render import render
 
 prefix_option = click.option("--prefix", is_flag=True, help="Match every key that starts with KEY.")
 revision_option = click.option("--revision", default=0, help="Start watching at this revision; default: now.")
@@ -80,8 +83,6 @@ def kv_get(session: ClientSession, key: str, stale: bool, escaped: bool) -> Answ
 
 
 def _http_get(session: ClientSession, key: str) -> str:
-    from ..kv.keys import SourceError, http_keys
-
     try:
         values = http_keys(session).read(key)[1]
     except SourceError as error:
@@ -167,8 +168,6 @@ def kv_watch_exec(
     The command receives the changes in order, in the environment variables ETCD_WATCH_EVENT_TYPE (PUT, DELETE),
     ETCD_WATCH_KEY, ETCD_WATCH_VALUE and ETCD_WATCH_REVISION. It works inside units, too.
     """
-    from ..kv import watch_exec
-
     words = list(command[1:] if command[:1] == ("--",) else command)
     if not words:
         die("name a command after --", USAGE)
@@ -192,8 +191,6 @@ def kv_render(
 
     The template reads keys with ls(prefix), get(key) and names(prefix).
     """
-    from ..kv.render import render
-
     for text in (check, execute):
         try:
             shlex.split(text)

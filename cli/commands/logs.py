@@ -14,6 +14,7 @@ from click.core import ParameterSource
 from actors.operator.verbs import app as app_verbs
 from fleet.workloads import LogFilter
 from kernel.one_line import as_shown
+lazy from fleet.apps.service_names import ServiceNames, stem_of
 
 from ..moments import time_range
 from ..output import show
@@ -97,8 +98,6 @@ def app_logs(session: ClientSession, /, name: str, services: tuple[str, ...], **
 
 def _units_of(session: ClientSession, app: str, services: tuple[str, ...]) -> list[str]:
     """The units of an application's services, also of those that it had in earlier releases."""
-    from fleet.apps.service_names import ServiceNames, stem_of
-
     status = session.fetch(app_verbs.STATUS.query(app))
     earlier = {stem_of(app, unit): unit for one in status.releases for unit in one.changes if unit.endswith(".service")}
     live = [row for row in status.services if row.unit.endswith(".service")]

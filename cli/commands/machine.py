@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 
 import click
+lazy import msgspec
 
 from actors.operator.verbs import cluster as cluster_verbs
 from actors.operator.verbs import machine as machine_verbs
@@ -13,6 +14,10 @@ from actors.operator.verbs.machine import MachineDetails
 from fleet.cluster._machine_names import ambiguity, matching
 from fleet.figures.values import Disk
 from fleet.unitfile import syntax
+lazy from actors.operator.seen import Seen, picked
+lazy from actors.operator.verbs import retirement as verbs
+lazy from actors.operator.verbs import volume as volume_verbs
+lazy from fleet.retirement.records import Phase
 
 from ..following import Advice, deadline_of, going_on
 from ..output import show
@@ -24,6 +29,11 @@ from ._exposure import fetch_advice
 from ._site_outages import warn_of_outages, warn_of_starts
 from .lazy import LazyGroup
 from .options import answers, lists, no_block_option, pass_session, shows
+lazy from .. import retirement
+lazy from ..apps._interruptions import stated
+lazy from ..confirmation import count_down
+lazy from .install import machine_add
+lazy from .reboots import machine_reboot, machine_updates
 
 #: Units of a removed machine that the warning names.
 _UNITS_NAMED_MAX = 20
@@ -32,9 +42,6 @@ _STARTS_S = 900.0
 
 
 def _more_commands() -> list[click.Command]:
-    from .install import machine_add
-    from .reboots import machine_reboot, machine_updates
-
     return [machine_add, machine_reboot, machine_updates]
 
 
@@ -116,13 +123,6 @@ def machine_retire(
     The cluster continues if you interrupt the command. Repeat it to follow the progress, or run `machine undrain` to
     cancel. Keep the machine running until it has retired.
     """
-    import msgspec
-
-    from actors.operator.verbs import retirement as verbs
-    from fleet.retirement.records import Phase
-
-    from .. import retirement
-
     progress = session.fetch(verbs.SHOW.query(name)).progress
     if progress is None or progress.phase in (Phase.FAILED, Phase.CANCELED):
         arguments = verbs.RetireArguments(name, to, list(leave), ignore_memory)
@@ -159,8 +159,6 @@ def machine_remove(session: ClientSession, name: str, force: bool, yes: bool = F
     found = session.fetch(machine_verbs.SHOW.query(machine=name))  # the name may be a prefix of an id
     removed = f"{found.name} ({found.id}): removed"
     if found.state == "drained" and not force:
-        from .. import retirement
-
         retirement.remove_drained(session, found.id)
         click.echo(removed)
         return
@@ -193,11 +191,6 @@ def _remove_unregistered(session: ClientSession, member: MemberRow, force: bool)
 
 def _warn_of_lost_volumes(session: ClientSession, name: str, force: bool, yes: bool) -> None:
     """Name the local volumes that a removal gives up. A person at a terminal gets time to cancel."""
-    from actors.operator.seen import Seen, picked
-    from actors.operator.verbs import volume as volume_verbs
-
-    from ..confirmation import count_down
-
     rows = [row for row in session.fetch(volume_verbs.LIST.query()) if row.machine == name]
     present = [row for row in rows if row.state != volume_verbs.LEFT]
     volumes = [row.volume for row in present if row.kind == "local" and (force or row.state == "lost")]
@@ -263,8 +256,6 @@ def machine_drain(session: ClientSession, name: str, deadline: str, reason: str,
         within=session.timeout,
         starts_within=starts_s,
     )
-    from ..apps._interruptions import stated
-
     advice = Advice(f"the drain of {name}", "argosy machine list", f"argosy machine undrain {name}")
     with stated(session, no_block=no_block), going_on(advice):
         reply = session.fetch_reply(query, session.timeout + starts_s + 5)

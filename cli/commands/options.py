@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from ..session import UNREACHABLE, ClientSession, default_dir, follow
-
-if TYPE_CHECKING:
-    from ..output.show import Answer
+lazy from ..output.show import Answer, outdated
 
 as_json_option = click.option("--json", "as_json", is_flag=True, help="Print the output as JSON.")
 directory = click.option(
@@ -69,8 +67,6 @@ def shows(command: Callable[..., Answer]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(*args: Any, **kwargs: Any) -> Answer:
-        from ..output.show import outdated
-
         answer = command(*args, **kwargs)
         context = click.get_current_context()
         if (session := context.find_object(ClientSession)) is not None:

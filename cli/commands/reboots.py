@@ -23,6 +23,7 @@ from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from . import complete
 from .options import answers, no_block_option, pass_session
+lazy from ..apps._interruptions import stated
 
 #: Seconds between two looks at a round, and for each answer.
 POLL_S = 1.0
@@ -86,8 +87,6 @@ def machine_reboot(
     begun = session.fetch(machine_verbs.REBOOT.query(machines=list(names), all=all_, force=force))
     if no_block:
         return Answer(msgspec.to_builtins(begun), _describe(begun), hint="'argosy machine updates' shows the progress")
-    from ..apps._interruptions import stated
-
     with stated(session):
         end = _RoundFollower(session, begun).follow().round
     if (end.number, end.state) != (begun.number, "done"):

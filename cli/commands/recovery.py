@@ -12,12 +12,20 @@ import click
 from actors.operator.verbs import cluster as cluster_verbs
 from host.config import HostConfig
 from kernel.atomic_file import AtomicFile
+lazy from fleet.standby.takeover import Choices, Survivors
+lazy from host.membership import HostError
+lazy from host.recovery.survivor import surviving_host
+lazy from host.restore import restore
+lazy from host.snapshot_source import ImportOptions
 
 from ..output import show
 from ..output.show import Answer
 from ..session import FAILED, ClientSession, die
 from ..usage.help import Group
 from .options import answers, as_json_option, pass_session
+lazy from ..etcd_flags.restoring import restore_for_etcd
+lazy from ..takeover.steps import take_over
+lazy from .lost_quorum import recover
 
 
 @click.group("snapshot", cls=Group)
@@ -113,12 +121,6 @@ def snapshot_restore(
     An etcd snapshot keeps its revisions and history. With an Argosy snapshot, the revision jumps ahead to invalidate
     watches and caches from the old cluster.
     """
-    from host.membership import HostError
-    from host.restore import restore
-    from host.snapshot_source import ImportOptions
-
-    from ..etcd_flags.restoring import restore_for_etcd
-
     flags = {flag.replace("_", "-"): value for flag, value in initial.items() if value}
     if flags and (client or recovery_key or transport != HostConfig().transport):
         raise click.UsageError(
@@ -185,10 +187,6 @@ def cluster_takeover(
 
     It exits with 0 when all applications run. Repeat it after an interruption, or to retry those that do not.
     """
-    from fleet.standby.takeover import Choices, Survivors
-
-    from ..takeover.steps import take_over
-
     choices = Choices(Survivors(survivors) if survivors else None, use_copies)
     take_over(session, choices, old_machines_are_off, dry_run, as_json).print(as_json)
 
@@ -220,11 +218,6 @@ def cluster_recover(
     You can repeat the command after an interruption, or to add an option. For the second of two servers, use
     'argosy cluster takeover' instead.
     """
-    from host.membership import HostError
-    from host.recovery.survivor import surviving_host
-
-    from .lost_quorum import recover
-
     try:
         with surviving_host(Path(data_dir).absolute(), confirm) as survivor:
             return recover(survivor, last_copy, old_machines_are_off, yes)

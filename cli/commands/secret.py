@@ -19,6 +19,7 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.help import Group
 from .options import answers, lists, pass_session
+lazy from ..units.registry_login import LoginRejected, LoginUnchecked, check_login
 
 #: Seconds that re-encrypting all secrets may take.
 ROTATION_S = 130.0
@@ -150,8 +151,6 @@ def registry_login(
     below that path, so that each project can have its own token.  A login that the registry rejects is not
     stored; if the registry cannot be reached from here, the login is stored with a warning.
     """
-    from ..units.registry_login import LoginRejected, LoginUnchecked, check_login
-
     try:
         server = logins.split(host)[0]
     except ValueError as error:

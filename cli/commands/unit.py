@@ -7,10 +7,13 @@ from dataclasses import asdict
 from typing import Protocol
 
 import click
+lazy from rich.markup import escape
 
 from actors.operator.command import Command
 from actors.operator.verbs import unit as unit_verbs
 from fleet.sizes import format_size
+lazy from fleet.unitfile import parser, syntax
+lazy from runners.processes.supervisor import missing
 
 from ..output import show
 from ..output.show import Answer, Table
@@ -20,6 +23,15 @@ from . import complete
 from ._site_outages import warn_of_outages, warn_of_starts
 from .lazy import LazyGroup
 from .options import answers, as_json_option, lists, no_block_option, pass_session, shows
+lazy from ..apps._interruptions import stated
+lazy from ..files.shipping import Shipment, ship_files
+lazy from ..following import has_default_timeout
+lazy from ..output import screen
+lazy from ..units import exec as inside
+lazy from ..units.files import FileReader, read_files, with_builds
+lazy from .deploy import unit_rollback, unit_rollout, unit_scale, unit_update, unit_versions
+lazy from .logs import unit_logs
+lazy from .plan import unit_apply, unit_plan
 
 _FILE_COLUMNS: show.Columns = [
     ("UNIT", "unit"),
@@ -49,10 +61,6 @@ _HISTORY_COLUMNS: show.Columns = [
 
 
 def _more_commands() -> list[click.Command]:
-    from .deploy import unit_rollback, unit_rollout, unit_scale, unit_update, unit_versions
-    from .logs import unit_logs
-    from .plan import unit_apply, unit_plan
-
     return [unit_logs, unit_scale, unit_update, unit_rollback, unit_rollout, unit_versions, unit_plan, unit_apply]
 
 
@@ -71,9 +79,6 @@ def unit() -> None:
 @pass_session
 def unit_submit(session: ClientSession, files: tuple[str, ...], replace: bool) -> Answer:
     """Check unit files and store them, without starting them."""
-    from ..files.shipping import ship_files
-    from ..units.files import read_files, with_builds
-
     found = with_builds(session, ship_files(session, read_files(files)))
     answer = session.call(unit_verbs.SUBMIT(files=found, replace=replace))
     lines = [f"{row['unit']}: {row['change']}" for row in answer["units"]]
@@ -88,15 +93,6 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
 
     Lists every error, and every line that has no effect.  Exits with 2 when a file would be refused.
     """
-    from rich.markup import escape
-
-    from fleet.unitfile import parser, syntax
-    from runners.processes.supervisor import missing
-
-    from ..files.shipping import Shipment
-    from ..output.screen import console
-    from ..units.files import FileReader
-
     found = []
     for path in files:
         reader = FileReader()
@@ -117,7 +113,7 @@ def unit_verify(files: tuple[str, ...], as_json: bool) -> None:
             lines = [f"[bold red]error[/] {escape(str(problem))}" for problem in problems]
             lines += [f"[yellow]note[/]  {escape(note)}" for note in notes]
             for line in lines if problems else [*lines, f"[green]ok[/]    {escape(path)}"]:
-                console.print(line, soft_wrap=True)
+                screen.console.print(line, soft_wrap=True)
     if as_json:
         print_json(found)
     if any(not row["accepted"] for row in found):
@@ -163,10 +159,6 @@ def _add_change_command(verb: _ChangeVerb, help_: str) -> None:
 
 
 def _change(session: ClientSession, verb: _ChangeVerb, units: tuple[str, ...], no_block: bool) -> Answer:
-    from ..files.shipping import ship_files
-    from ..following import has_default_timeout
-    from ..units.files import read_files, with_builds
-
     named = resolve(units)
     for file in (one.file for one in named if one.file):  # fleetctl starts files, too
         files = with_builds(session, ship_files(session, read_files([file])))
@@ -208,8 +200,6 @@ def unit_restart(session: ClientSession, units: tuple[str, ...], rolling: bool, 
     The cluster carries out a rolling restart, even if this command is interrupted. It stops at an instance that does
     not become healthy again. A template, like api@, selects all its started instances.
     """
-    from ..apps._interruptions import stated
-
     with stated(session, no_block=no_block):
         return _change(session, unit_verbs.RESTART_ROLLING if rolling else unit_verbs.RESTART, units, no_block)
 
@@ -268,8 +258,6 @@ def unit_exec(
     The command runs with the unit's user, working directory, limits and environment. Exits with the status of the
     command.
     """
-    from ..units import exec as inside
-
     if with_terminal is None:
         with_terminal = sys.stdin.isatty() and sys.stdout.isatty()
     words = list(command[1:] if command[:1] == ("--",) else command) or ["/bin/sh"]

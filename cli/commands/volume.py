@@ -7,7 +7,6 @@ import sys
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import click
 import msgspec
@@ -34,6 +33,7 @@ from kernel.backups import Snapshot
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.operator.verbs.volume import OperationRow
 
 from ..confirmation import confirm
 from ..output import volume_progress
@@ -52,9 +52,8 @@ from .backups.options import (
     print_warnings,
 )
 from .options import answers, in_place_option, lists, no_block_option, no_keep_option, pass_session, shows
-
-if TYPE_CHECKING:
-    from actors.operator.verbs.volume import OperationRow
+lazy from ..apps.progress import await_release
+lazy from .backups import _fetch
 
 #: Seconds in which a machine opens a repository.
 REPOSITORY_S = 190.0
@@ -208,8 +207,6 @@ def volume_replicate(session: ClientSession, name: str, shared: bool, size: str,
 
 def _follow_path(session: ClientSession, row: OperationRow) -> Answer:
     """Wait for the copy of a host path, and for the release that starts the application again."""
-    from ..apps.progress import await_release
-
     row, application = volume_progress.follow(session, row), row.volume.partition(".")[0]
     release = await_release(session, application, row.release, is_quiet=True)
     if row.phase == "failed":
@@ -464,8 +461,6 @@ def volume_fetch(
     folder, or - for a tar archive with the owners. Nothing is overwritten, and the cluster needs no room. --snapshot
     also accepts an ID from `argosy app backups`.
     """
-    from .backups import _fetch
-
     query = backup_verbs.OPEN_FILES.query(
         volume=name, repository=repository, snapshot=snapshot, machine=machine or "", path=path
     )

@@ -9,6 +9,7 @@ from host.membership import HostError
 
 from .table import ALIASES, FLAGS, HARMLESS, REFUSED
 from .values import Flags, Kind
+lazy from .config_file import read_config_file
 
 #: Flags that print something instead of starting a member; they have no variables.
 HELP = "help"
@@ -35,8 +36,6 @@ def parse(argv: Sequence[str], environment: Mapping[str, str]) -> Flags:
     if HELP in given or VERSION in given:
         return flags
     if path := given.pop("config-file", ""):
-        from .config_file import read_config_file
-
         flags = read_config_file(path)
         flags.warnings += [f"--{name} is ignored, as all flags and variables are with --config-file" for name in given]
     else:

@@ -13,6 +13,7 @@ from kernel.host_port import host_of, is_loopback
 from transport.peer_tls import PeerTls
 from transport.tls import IdentityError
 from transport.user_tls import TlsSettings, UserTls
+lazy from transport.self_signed import keep_self_signed
 
 from .urls import CLIENT_FLAGS, has_peer_tls, has_tls, listed
 from .values import Flag, Flags, Kind
@@ -151,8 +152,6 @@ def _checked(whom: str, tls: UserTls) -> UserTls:
 
 
 def _self_signed(flags: Flags, fixtures: Path, addresses: list[str]) -> tuple[str, str]:
-    from transport.self_signed import keep_self_signed
-
     years = flags.number("self-signed-cert-validity", least=1)
     if years > YEARS_MAX:
         raise flags.invalid("self-signed-cert-validity", f"at most {YEARS_MAX} years")

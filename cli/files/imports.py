@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, NamedTuple
+from typing import IO, NamedTuple
 
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import machine as machine_verbs
@@ -26,14 +26,14 @@ from kernel.errors import outcome_of
 from runners.volumes.stamps import stamp_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.blobs.kinds import VOLUME
+lazy from actors.operator.verbs.volume import OperationRow
 
 from ..output import volume_progress
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 from .synced import SyncedFolder
 from .writers import open_for_writing
-
-if TYPE_CHECKING:
-    from actors.operator.verbs.volume import OperationRow
+lazy from ._tar_owners import handed_over
 
 #: Seconds between two questions about an import.
 POLL_S = 0.1
@@ -199,8 +199,6 @@ def _send(
     handover: Handover | None = None,
 ) -> None:
     """Send a folder as a tar stream, and end the stream only if tar has read all of it, unchanged."""
-    from actors.blobs.kinds import VOLUME  # It loads cryptography, which most deployments do not need.
-
     command = ["tar", "--create", "--numeric-owner", "--file=-", "."]
     variables = os.environ | {"COPYFILE_DISABLE": "1"}  # macOS would add a file ._NAME for extended attributes
     ticket = ""
@@ -235,6 +233,4 @@ def _pieces(stream: IO[bytes], handover: Handover | None, size: int) -> Iterator
     if handover is None:
         yield from iter(lambda: stream.read(size), b"")
         return
-    from ._tar_owners import handed_over  # It loads tarfile, which most deployments do not need.
-
     yield from handed_over(stream, handover, size)

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from actors.images.pins import named_images, with_pins
 from actors.operator.arguments import UnitFile
@@ -20,9 +19,7 @@ from ..session import FAILED, ClientSession, die, warn
 from . import docker
 from .platforms import DefaultPlatform
 lazy from .builds import Build, Builder, read_builds
-
-if TYPE_CHECKING:
-    from .push import Outcome
+lazy from .push import Outcome, push_from_engine
 
 #: Seconds that the cluster has to find the digest of one image.
 RESOLVE_S = 30.0
@@ -180,8 +177,6 @@ def _borrow(
 
 
 def _push(session: ClientSession, source: str, tag: str, dry_run: bool) -> Outcome:
-    from .push import push_from_engine  # It is slow to import, and images from a registry do not need it.
-
     return push_from_engine(session, source, tag, dry_run, shows_progress=True)
 
 

@@ -16,6 +16,7 @@ from kernel.tls_trust import client_context
 from transport import tls
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from transport import ca
 
 from ..session import USAGE, ClientSession, die, warn
 
@@ -87,8 +88,6 @@ def http_keys(session: ClientSession) -> HttpKeys:
     """The keys at a session's HTTP endpoint.  With TLS, the system's and the context's authorities are trusted."""
     if not session.endpoint.startswith("https://"):
         return HttpKeys(session.endpoint)
-    from transport import ca
-
     context = client_context()
     identity = session.identity()
     try:

@@ -11,6 +11,8 @@ from actors.operator.verbs import backup as backup_verbs
 from kernel.backups import ListingProgress
 from transport.client import Inquiry
 
+lazy from .screen import counter
+
 #: Seconds between two lines, where there is no terminal for a bar.
 LINE_S = 10.0
 _ACTIVITY = "reading the repository's snapshots"
@@ -42,8 +44,6 @@ class _Display:
 
     def show(self, progress: ListingProgress) -> None:
         if sys.stderr.isatty():
-            from .screen import counter
-
             self._draw = self._draw or self._stack.enter_context(counter(_ACTIVITY))
             self._draw(progress.read, progress.total)
         elif time.monotonic() >= self._line_due:

@@ -7,17 +7,17 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import click
 
 from fleet.sizes import format_size
+lazy from actors.operator.verbs.machine import MachineRow
 
 from ..session import print_json, warn
 from .terminal import visible, visible_line
-
-if TYPE_CHECKING:
-    from actors.operator.verbs.machine import MachineRow
+lazy from . import screen
+lazy from ._pulse import pulse
 
 #: The most problems of machines that a command prints in full.
 PROBLEMS_SHOWN = 10
@@ -99,9 +99,7 @@ class Answer:
             if self.error:
                 warn(self.error)
             if self.hint and sys.stdout.isatty():
-                from .screen import console
-
-                console.print(self.hint, style="dim", markup=False, soft_wrap=True)
+                screen.console.print(self.hint, style="dim", markup=False, soft_wrap=True)
         if self.status:
             raise SystemExit(self.status)
 
@@ -115,10 +113,8 @@ def diff(changes: Iterable[str]) -> None:
     """Print the lines of a unified diff, with colours in a terminal."""
     for line in changes:
         if sys.stdout.isatty():
-            from .screen import console
-
             colour = {"+": "green", "-": "red"}.get(line[:1], "dim")
-            console.print(visible(line), style=colour, markup=False, soft_wrap=True)
+            screen.console.print(visible(line), style=colour, markup=False, soft_wrap=True)
         else:
             click.echo(line)
 
@@ -126,8 +122,6 @@ def diff(changes: Iterable[str]) -> None:
 def table(rows: Iterable[Mapping[str, Any]], columns: Columns) -> None:
     """Print rows: a coloured table, or aligned plain columns when piped."""
     if sys.stdout.isatty():
-        from . import screen
-
         screen.console.print(screen.table(lines(rows, columns)))
         return
     printed = lines(rows, columns)
@@ -146,10 +140,6 @@ def lines(rows: Iterable[Mapping[str, Any]], columns: Columns) -> list[list[str]
 def progress(what: str, total: int | None) -> Iterator[Callable[[int], None]]:
     """A bar for bytes that arrive, in a terminal; otherwise lines on stderr, if they take long."""
     if not sys.stdout.isatty():
-        from fleet.sizes import format_size
-
-        from ._pulse import pulse
-
         done = 0
 
         def count(size: int) -> None:
@@ -159,9 +149,7 @@ def progress(what: str, total: int | None) -> Iterator[Callable[[int], None]]:
         with pulse(lambda: f"{cell(what)}: {format_size(done)}" + (f" of {format_size(total)}" if total else "")):
             yield count
         return
-    from .screen import transfer
-
-    with transfer(what, total) as advance:
+    with screen.transfer(what, total) as advance:
         yield advance
 
 

@@ -17,6 +17,8 @@ from actors.operator.verbs.volume import OperationRow
 from ..following import INTERRUPTED as _INTERRUPTED
 from ..following import Advice, Follower, Pulse
 from ..session import ClientSession, warn
+lazy from ..apps._interruptions import stated
+lazy from .screen import phases
 
 #: Seconds between two questions, and to wait for one answer.
 POLL_S = 0.25
@@ -39,8 +41,6 @@ def follow(session: ClientSession, row: OperationRow) -> OperationRow:
     """
     if not row.id:
         return row
-    from ..apps._interruptions import stated
-
     with stated(session), _display(row.volume) as display:
         return _VolumeFollower(session, row, display).follow(row)
 
@@ -119,8 +119,6 @@ def _display(volume: str) -> Iterator[Callable[[OperationRow], None]]:
 
         yield say
         return
-    from .screen import phases
-
     with phases() as draw:
         yield lambda row: draw(f"{volume}: {_doing(row)}", row.done_bytes, row.total_bytes)
 
@@ -131,7 +129,5 @@ def sending(volume: str, total: int) -> Iterator[Callable[[int], None]]:
     if not sys.stderr.isatty():
         yield lambda _: None
         return
-    from .screen import phases
-
     with phases() as draw:
         yield lambda done: draw(f"{volume}: sending", min(done, total), total)

@@ -15,6 +15,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
+lazy from http.client import HTTPException
+lazy from urllib.request import urlopen
+
+lazy from rattler import Channel, Client, Config
+lazy from rattler.package_streaming import download_bytes
 
 from .deb import PackageError
 from .runtime import PYTHON
@@ -92,9 +97,6 @@ def _fetch_wheels(wheels: Sequence[Source]) -> None:
 
 
 def _fetch_conda(source: Source) -> None:
-    from rattler import Channel, Client, Config
-    from rattler.package_streaming import download_bytes
-
     channel, _, file = source.name.partition("/")
     try:
         client = Client.from_config(Config.load_from_default_locations("rattler"), timeout=_DOWNLOAD_S)
@@ -105,9 +107,6 @@ def _fetch_conda(source: Source) -> None:
 
 
 def _fetch_debian(source: Source) -> None:
-    from http.client import HTTPException
-    from urllib.request import urlopen
-
     _, time, path = source.name.split("/", 2)
     reasons = []
     for archive in _DEBIAN:

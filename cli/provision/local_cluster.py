@@ -28,6 +28,8 @@ from runners.units.credentials import Credentials
 from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 from runners.units.shipped_files import root_of
 from transport import tls
+lazy from host.membership import Membership, write_context, write_founding
+lazy from transport import ca
 
 from ..session import TIMED_OUT, ClientSession, default_context, die
 
@@ -68,9 +70,6 @@ def create(folder: Path, machines: int, offset: int, engine: str = "", slots: bo
                 f"{known['offset']}; use another --dir, or these numbers"
             )
         return
-    from host.membership import Membership, write_context, write_founding
-    from transport import ca  # as a host that founds a cluster; whoever only watches one needs neither
-
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     cluster = secrets.token_hex(16)
     authority, key = ca.make_authority(cluster)

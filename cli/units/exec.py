@@ -9,6 +9,7 @@ import sys
 import termios
 import tty
 from collections.abc import Iterator
+lazy import shutil
 
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.unit import ExchangeArguments
@@ -64,8 +65,6 @@ def ending_cleanly() -> Iterator[None]:
 
 def terminal_size() -> tuple[int, int]:
     """Rows and columns."""
-    import shutil  # slow to import, and scripts need no terminal
-
     columns, rows = shutil.get_terminal_size()
     return rows, columns
 

@@ -17,6 +17,7 @@ from kernel.text_file import read_text
 
 from ..session import USAGE, ClientSession, die, warn
 from .folders import DropInFolders, dropin_files, skipped_note, unit_files
+lazy from ..images.project import build_images
 
 
 def read_file(path: str) -> UnitFile:
@@ -57,8 +58,6 @@ def with_builds(session: ClientSession, files: list[UnitFile], dry_run: bool = F
     """The files with the images of their ``.build`` files, which are built and, unless in a dry run, pushed."""
     if not any(path.endswith(".build") for file in files for path in file.paths):
         return files
-    from ..images.project import build_images
-
     return build_images(session, files, dry_run)
 
 

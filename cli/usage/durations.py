@@ -6,6 +6,8 @@ import math
 
 import click
 
+lazy from fleet.unitfile import syntax
+
 #: The seconds in each unit that a bare number may have.
 _UNITS = {"seconds": 1, "days": 86_400}
 
@@ -41,8 +43,6 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # It is generic only
         try:
             number = float(value)
         except ValueError:
-            from fleet.unitfile import syntax  # It is slow to import, and most commands have only defaults.
-
             # Rounding makes 1.1h a whole number of seconds.
             number = round(syntax.duration(str(value)), 6) / _UNITS[self._unit]
         if math.isnan(number):

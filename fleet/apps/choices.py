@@ -9,16 +9,13 @@ A choice that does not fit its release is *suspended*: it is recorded, but only 
 
 from __future__ import annotations
 
-# The verbs of applications name `Choice`, and most of their commands read no unit file.
-__lazy_modules__ = ["fleet.unitfile"]
-
 import re
 from collections.abc import Collection, Iterable
 from enum import StrEnum
 
 from msgspec import Struct
 
-from ..unitfile import quoting, syntax
+lazy from ..unitfile import quoting, syntax
 
 #: The key in [X-Argosy].
 KEY = "Choice"

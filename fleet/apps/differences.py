@@ -5,8 +5,6 @@ Values are shown only for keys that cannot hold a password, because the result e
 
 from __future__ import annotations
 
-__lazy_modules__ = ["fleet.apps.service_names"]
-
 import re
 from collections.abc import Iterable, Iterator
 
@@ -16,7 +14,7 @@ from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
 from ..unitfile.container import private_values
 from ..unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from ..wording import first_of
-from .service_names import ServiceNames
+lazy from .service_names import ServiceNames
 
 #: The unit keys that each key of a Compose service is translated into.
 _TRANSLATIONS = {

@@ -8,13 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from .project import slug
-
-if TYPE_CHECKING:
-    from ..unitfile.spec import UnitSpec
-    from .records import AppRecord
+lazy from ..unitfile.spec import UnitSpec
+lazy from .records import AppRecord
 
 #: The most names that a release records, and the most characters of one.
 RECORDED_MAX = 50

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__lazy_modules__ = ["fleet.apps.service_names"]
-
 from collections.abc import Mapping
 
 from msgspec import Struct
@@ -13,7 +11,7 @@ from ..unitfile.ingress import routes
 from . import choices
 from .choices import Choice, ChoiceKey, Kind
 from .confinement import sample_of
-from .service_names import ServiceNames
+lazy from .service_names import ServiceNames
 
 
 class ListedRoute(Struct, frozen=True, order=True):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__lazy_modules__ = ["fleet.apps.service_names"]
-
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
@@ -11,7 +9,7 @@ from msgspec.structs import replace
 from kernel.one_line import joined
 
 from .records import AppRecord, Release
-from .service_names import ServiceNames, recorded_in
+lazy from .service_names import ServiceNames, recorded_in
 
 #: The most lines of a release's summary that its history keeps.
 LINES_MAX = 10

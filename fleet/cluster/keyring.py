@@ -9,6 +9,9 @@ from __future__ import annotations
 import hmac
 import re
 
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
 from kernel.errors import CodedError
 
 from ..records import EncryptedSecret
@@ -52,8 +55,6 @@ class Keyring:
 
     def encrypt(self, key: str, name: str, value: bytes, nonce: bytes) -> bytes:
         """The stored form of a secret; a nonce is used once."""
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
-
         return EncryptedSecret(key, nonce, AESGCM(self.keys[key]).encrypt(nonce, value, name.encode())).dump()
 
     def derive(self, key: str, purpose: bytes) -> bytes:
@@ -81,9 +82,6 @@ class Keyring:
                 f"the secret {name} is encrypted with the key {secret.key}, which no voter has; bring the key back "
                 f"(argosy secret recover FILE), or set the secret again (argosy secret set {name})",
             )
-        from cryptography.exceptions import InvalidTag
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
         try:
             return AESGCM(self.keys[secret.key]).decrypt(secret.nonce, secret.ciphertext, name.encode())
         except InvalidTag, ValueError:

@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from kernel.host_port import is_loopback
 
 from ..records import MachineRecord, PlaceRecord, Record, StateRecord
+lazy from ..unitfile import parser
 
 #: Seconds after the end of its lease for which a machine keeps its units, if its kernel answers; by default.
 STALL_S_MAX = 120.0
@@ -50,8 +51,6 @@ def awaits_replacement(places: Mapping[str, PlaceRecord]) -> bool:
 
 
 def _is_job(unit: str, place: PlaceRecord) -> bool:
-    from ..unitfile import parser  # The program ``etcd`` imports this module, and has no units.
-
     try:
         return parser.load_shared(unit, place.content).type == "oneshot"
     except ValueError:  # another version has accepted it

@@ -6,15 +6,13 @@ release.
 
 from __future__ import annotations
 
-__lazy_modules__ = ["fleet.apps.service_names"]
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from ..apps import choices
 from ..apps.differences import service_of
-from ..apps.service_names import ServiceNames
 from .context import Context
+lazy from ..apps.service_names import ServiceNames
 
 _PLACE = ("profiles",)
 

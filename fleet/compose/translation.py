@@ -5,10 +5,7 @@ This module sets the order of the work. Each subject, such as images, networks o
 
 from __future__ import annotations
 
-__lazy_modules__ = ["fleet.apps.service_names"]
-
 from ..apps.project import Project, check_name, name_from
-from ..apps.service_names import ServiceNames, stem_of
 from ..unitfile import limits, parser, secrets
 from ..unitfile.container import companions, private_values
 from . import (
@@ -41,6 +38,7 @@ from .source import Source
 from .storage import Storage
 from .text import UnitText
 from .traefik import adoption
+lazy from ..apps.service_names import ServiceNames, stem_of
 
 #: The accepted values of ``deploy.mode``. The empty string means that it is not set.
 _MODES = ("", "replicated", "global", "replicated-job", "global-job")

@@ -9,16 +9,14 @@ from __future__ import annotations
 import math
 from collections import defaultdict, deque
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from ._lapses import Lapse, Lapses
 from .response_times import BOUNDS_MS, ResponseTimes
-
-if TYPE_CHECKING:  # The command line loads this module.
-    from .proxy import Statistics, Traffic
+lazy from .proxy import Statistics, Traffic
 
 #: A site hangs once this many requests have waited or failed for this many seconds.
 HANG_S = 15.0

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-if TYPE_CHECKING:  # The command line loads this module.
-    from .request_log import Request
+lazy from .request_log import Request
 
 
 class Lapse(NamedTuple):

@@ -7,14 +7,11 @@ import zlib
 from collections import Counter
 from collections.abc import Callable
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ..records import Record
 from .records import NETWORK
-
-if TYPE_CHECKING:  # The resolver imports this module, and needs no unit files.
-    from ..unitfile.spec import UnitSpec
-
+lazy from ..unitfile.spec import UnitSpec
 
 #: :class:`ServiceRecord` by DNS name, without the domain.  The leader writes these three while the network is enabled.
 SERVICES = NETWORK + b"services/"

@@ -10,6 +10,8 @@ import zlib
 
 import msgspec
 from msgspec import Struct
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ..cluster.keyring import Keyring
 from ..records import NONCE_BYTES
@@ -39,8 +41,6 @@ def backup_key(keyring: Keyring, key: str) -> bytes:
 
 def encrypt(header: Header, key: bytes, nonce: bytes, snapshot: bytes) -> bytes:
     """Return the content of a backup; raises ``ValueError`` if it is too large."""
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
-
     compressed = zlib.compress(snapshot, level=1)
     if len(compressed) > BYTES_MAX - _HEADER_BYTES_MAX:
         raise ValueError(
@@ -53,9 +53,6 @@ def encrypt(header: Header, key: bytes, nonce: bytes, snapshot: bytes) -> bytes:
 
 def decrypt(content: bytes, keyring: Keyring) -> tuple[Header, bytes]:
     """Return the header and the snapshot of an authentic backup; raises ``ValueError`` for any other."""
-    from cryptography.exceptions import InvalidTag
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
     line = content[:_HEADER_BYTES_MAX].partition(b"\n")[0]
     try:
         header = msgspec.json.decode(line, type=Header)

@@ -15,6 +15,7 @@ from brain.auth import READ, WRITE, Grant
 from brain.store import prefix_end
 from fleet.records import MOUNTS_MARK
 from fleet.unit_identity import KeyRight
+lazy from fleet.unitfile import instances, parser
 
 #: Units whose files are remembered as the rights that they give.
 UNITS_KEPT_MAX = 10_000
@@ -61,8 +62,6 @@ def grants_of_unit(unit: str, record: bytes) -> tuple[Grant, ...]:
 
 
 def _rights(unit: str, content: str, machine: Specifiers) -> tuple[KeyRight, ...]:
-    from fleet.unitfile import instances
-
     if _SPECIFIER.search(content) is None and instances.SECTION not in content:  # One reading serves all instances.
         template, at, _ = unit.partition("@")
         shared = f"{template}@{_ANY_INSTANCE}.{unit.rpartition('.')[2]}" if at else unit
@@ -73,8 +72,6 @@ def _rights(unit: str, content: str, machine: Specifiers) -> tuple[KeyRight, ...
 
 @lru_cache(UNITS_KEPT_MAX)
 def _parse(unit: str, content: str, machine: Specifiers) -> tuple[KeyRight, ...]:
-    from fleet.unitfile import parser
-
     try:
         spec, _ = parser.load(unit, content.removeprefix(MOUNTS_MARK), parser.MachineSpecifiers(*machine))
     except ValueError:  # Such a file does not run either.

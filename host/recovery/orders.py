@@ -30,6 +30,7 @@ from transport import tls
 from ..membership import HostError, Membership
 from . import probes
 from .store import finish_start_over
+lazy from .survivor import Survivor
 
 logger = logging.getLogger("argosy.host")
 
@@ -148,8 +149,6 @@ def _read_order(folder: Path) -> Order:
 
 
 def _take_over(folder: Path, membership: Membership, order: Order) -> None:
-    from .survivor import Survivor  # slow to import
-
     takeover = order.takeover
     if order.cluster != membership.cluster:  # It was carried out before a crash.
         return

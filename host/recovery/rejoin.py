@@ -38,6 +38,7 @@ from ..config import HostConfig
 from ..join import AUTHORITY_S, clusters_at, request_admission, settle
 from ..membership import HostError, Membership
 from .store import read_state
+lazy from ._clearing import clear_machine
 
 logger = logging.getLogger("argosy.host")
 
@@ -167,8 +168,6 @@ def _complete(config: HostConfig, folder: Path, present: Membership, progress: _
     work = folder / _WORK
     old = folder / f"replaced-{datetime.fromtimestamp(progress.claim.time, UTC):%Y%m%d-%H%M%S}"
     if not progress.is_cleared:
-        from ._clearing import clear_machine  # Its libraries would slow down every start.
-
         logger.warning("admitted: stopping the old units, and removing their containers and their network")
         clear_machine(config, folder, present)
         _set_volumes_aside(config, work, progress, admitted.machine)

@@ -5,12 +5,11 @@ from __future__ import annotations
 import hashlib
 import threading
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from kernel.replicated import Connection, Replicated
 
-if TYPE_CHECKING:
-    from .clients.volumes import CephVolumes
+lazy from .clients.volumes import CephVolumes
 
 #: Not in the data directory: whoever deletes that must not delete every copy of the volumes with it.
 MOUNTS = Path("/run/argosy-mounts")
@@ -48,8 +47,6 @@ class LazyVolumes:
         return getattr(self._load(), name)
 
     def _load(self) -> CephVolumes:
-        from .clients.volumes import CephVolumes
-
         with self._lock:
             if self._volumes is None:
                 self._volumes = CephVolumes(self._folder)

@@ -29,6 +29,8 @@ from kernel.unix_http import UnixConnection
 
 from ._engine_pulse import EnginePulse
 from ._engine_settings import engine_run, read_settings
+lazy from . import docker_api
+lazy from .docker_api import CancellableStream, encode_header
 
 #: Seconds the engine has to answer a query, to send a signal, and to create or remove something.
 QUERY_S_MAX = 10.0
@@ -249,8 +251,6 @@ class Engine:
         """Call ``work(client)`` with a deadline for each answer."""
         self._check_socket(seconds)
         self._was_reached = True
-        from . import docker_api  # now that there is an engine
-
         client: Any = None
         try:
             with self._lock:
@@ -531,8 +531,6 @@ class Engine:
         wanted = {"fromImage": image if has_tag else f"{image}:latest"} | ({"platform": platform} if platform else {})
 
         def work(client: Any) -> None:
-            from .docker_api import CancellableStream, encode_header
-
             headers = {"X-Registry-Auth": encode_header(login).decode()} if login else {}
             url = f"{client.base_url}/v{client.api_version}/images/create"
             response = client.post(url, params=wanted, headers=headers, stream=True, timeout=PULL_SILENCE_S_MAX)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 from .engine import QUERY_S_MAX, Engine, EngineUnavailable, Refused, close_stream, interrupt_stream
+lazy from .docker_api import BROKEN, DockerException, StreamParseError
 
 #: The events that change the health of a running container. An exit or a restart also ends its output.
 _FILTERS = {"type": "container", "event": ["health_status", "pause", "unpause"]}
@@ -68,8 +69,6 @@ class _Reader:
             interrupt_stream(stream)
 
     def _run(self) -> None:
-        from .docker_api import BROKEN, DockerException, StreamParseError
-
         while not self._stopped.is_set():
             with suppress(
                 EngineUnavailable, Refused, DockerException, StreamParseError, ValueError, LookupError, *BROKEN

@@ -22,6 +22,7 @@ from ..shim.log import LOG_FILES_KEPT, open_log
 from ._log_lines import whole_lines
 from .engine import QUERY_S_MAX, Engine, Missing, Refused, close_stream, interrupt_stream
 from .engine_pace import Pace
+lazy from .docker_api import BROKEN
 
 #: Times of the last lines that are remembered, to find the position again.
 COUNTED_MAX = 1000
@@ -148,8 +149,6 @@ class Tail:
         except Refused as error:
             self.readable = isinstance(error, Missing) or error.status == 409
             return not self.readable
-        from .docker_api import BROKEN
-
         try:
             with self._lock:
                 if epoch != self._epoch or self._closed:

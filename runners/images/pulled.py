@@ -26,6 +26,7 @@ from ..containers.engine import CHANGE_S_MAX, QUERY_S_MAX, Engine, EngineUnavail
 from .endpoint import REPOSITORY
 from .engine_disk import image_directory
 from .space import Space, space_of
+lazy from . import indexes
 
 logger = logging.getLogger("argosy.images")
 
@@ -172,8 +173,6 @@ class PulledImages(EngineImages):
         return _reported(lambda: self._engine.call(QUERY_S_MAX, ask))
 
     def platforms(self, image: str, login: dict[str, str] | None) -> dict[str, str]:
-        from . import indexes  # a host that updates nothing does not load an HTTP client for it
-
         info = _reported(lambda: self._engine.call(QUERY_S_MAX, lambda client: client.info()))
         return indexes.platforms_of(image, login, msgspec.convert(info, indexes.EngineSettings))
 

@@ -7,6 +7,10 @@ import ssl
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes, serialization
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+
 from fleet.ingress import haproxy
 from fleet.ingress.unit import CONFIG
 from kernel.atomic_file import write_atomically
@@ -85,10 +89,6 @@ def _can_load(path: Path) -> bool:
 
 def _self_signed() -> bytes:
     """A certificate that no client trusts, and its key."""
-    from cryptography import x509  # large, and needed only here
-    from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec
-
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Argosy ingress: no certificate for this name")])
     now = datetime.datetime.now(datetime.UTC)

@@ -7,16 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from fleet.ingress.certificates import AuthorityRecord
 from fleet.ingress.issuer import Account, Issued, Issuer, Pending, Window
 from fleet.ingress.records import IngressConfig
 
 from ..machine.threads import call_in_thread
-
-if TYPE_CHECKING:
-    from .acme_client import AcmeClient
+lazy from . import x509
+lazy from .acme_client import AcmeClient, thumbprint
+lazy from .certificate_files import Contents
+lazy from .chain import assemble
+lazy from .probe import probe
+lazy from .x509 import check_loadable
 
 
 class HostIssuer(Issuer):
@@ -26,28 +28,18 @@ class HostIssuer(Issuer):
         call_in_thread("certificates", work, done)
 
     def new_key(self) -> bytes:
-        from . import x509
-
         return x509.new_key()
 
     def new_authority(self, now: float) -> tuple[AuthorityRecord, bytes]:
-        from . import x509
-
         return x509.new_authority(now)
 
     def sign(
         self, authority: AuthorityRecord, key: bytes, hosts: list[str], now: float, lasts_until: float = 0.0
     ) -> list[Issued]:
-        from . import x509
-
         days = min(max(x509.INTERNAL_DAYS, (lasts_until - now) / 86400), x509.INTERNAL_DAYS_MAX)
         return [x509.sign(authority, key, host, now, days) for host in hosts]
 
     def check(self, pem: bytes, now: float) -> Issued:
-        from .certificate_files import Contents
-        from .chain import assemble
-        from .x509 import check_loadable
-
         contents = Contents()
         contents.add("the request", pem)
         issued = assemble(contents, now)
@@ -55,13 +47,9 @@ class HostIssuer(Issuer):
         return issued
 
     def thumbprint(self, key: bytes) -> str:
-        from .acme_client import thumbprint
-
         return thumbprint(key)
 
     def probe(self, host: str, thumbprint: str) -> str:
-        from .probe import probe
-
         return probe(host, thumbprint)
 
     def order(self, account: Account, host: str, replaces: str) -> str:
@@ -81,6 +69,4 @@ class HostIssuer(Issuer):
 
     @cached_property
     def _acme(self) -> AcmeClient:
-        from .acme_client import AcmeClient
-
         return AcmeClient()

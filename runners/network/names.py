@@ -11,6 +11,8 @@ from collections.abc import Callable, Collection
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
+lazy import dns.message
+
 from fleet.network.lookup import PROBE
 from fleet.network.names_port import Demand, Flows, Names
 from fleet.network.names_table import Change
@@ -30,6 +32,7 @@ from .engine_dns import engine_servers
 from .packet_log import PacketLog
 from .programs import missing_programs
 from .resolver_keeper import ROOT, ResolverKeeper, make_folder
+lazy from ..resolver.forwarding import exchange
 
 logger = logging.getLogger("argosy.names")
 
@@ -191,10 +194,6 @@ class HostNames(Names):
 
 async def _probe(address: Address, is_tcp: bool) -> str:
     """Why the resolver fails to answer a query; empty if it answers."""
-    import dns.message  # only a check needs these in the host process
-
-    from ..resolver.forwarding import exchange
-
     query = dns.message.make_query(PROBE, "A")
     with contextlib.suppress(TimeoutError, dns.exception.DNSException):
         reply = await asyncio.wait_for(exchange(address, query.to_wire(), is_tcp), CHECK_S)

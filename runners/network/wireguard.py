@@ -13,6 +13,8 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
+lazy from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
 from fleet.network.keepalives import KEEPALIVE_S
 from fleet.network.plan import WIREGUARD_PREFIX, Plan
 from fleet.network.port import NetworkError
@@ -72,8 +74,6 @@ class WireGuard:
     def keys(self) -> tuple[str, str]:
         """The private and the public key.  A key that is missing or damaged is replaced: peers learn the new one."""
         if self._keys is None:
-            from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-
             try:
                 key = X25519PrivateKey.from_private_bytes(base64.b64decode(self._key_file.read_bytes()))
             except FileNotFoundError, ValueError:

@@ -12,6 +12,8 @@ from dataclasses import replace
 from importlib import import_module
 from typing import Any
 
+lazy from apprise import Apprise, AppriseAsset, AppriseAttachment
+
 from fleet.notify.messages import TITLE_CHARS_MAX
 from fleet.notify.port import Message, Outcome
 from fleet.notify.services import LOCAL_PLUGINS, SERVICES, Service, service_of
@@ -124,8 +126,6 @@ def _chars_max(plugin: Any) -> int:
 
 
 def _load(url: str, kind: Any, service: Service, failures: _Failures) -> Any:
-    from apprise import AppriseAsset, AppriseAttachment
-
     failures.text = ""  # of the plugins that have rejected the URL
     invalid = ValueError(f"the URL is not valid for {service.name}; 'argosy notify add --help' shows examples")
     parse = kind.parse_native_url if _is_native(url) else kind.parse_url
@@ -162,8 +162,6 @@ def _load(url: str, kind: Any, service: Service, failures: _Failures) -> Any:
 
 def _send(plugin: Any, message: Message) -> bool:
     """Through ``Apprise``: not every plugin escapes text if it is called by itself."""
-    from apprise import Apprise
-
     sender = Apprise(plugin, asset=plugin.asset)
     return bool(sender.notify(message.body, message.title, notify_type=message.level, body_format="text"))
 

@@ -6,14 +6,12 @@ import logging
 import os
 from itertools import takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import asyncio
 
 from ..machine.facts import systemd_version
-
-if TYPE_CHECKING:  # the command line needs only the names
-    import asyncio
-
-    from .port import Processes
+lazy from ..systemd.claim import claim
+lazy from ..systemd.processes import SystemdProcesses
+lazy from .port import Processes
 
 logger = logging.getLogger("argosy.units")
 
@@ -51,8 +49,6 @@ def make_processes(choice: str, loop: asyncio.AbstractEventLoop, base: Path) -> 
 
     Raises ``ValueError`` if it is unavailable.  Units that systemd runs already stay with it in any case.
     """
-    from .port import Processes
-
     reason = missing()
     if choice == SYSTEMD and reason:
         raise ValueError(reason)
@@ -61,9 +57,6 @@ def make_processes(choice: str, loop: asyncio.AbstractEventLoop, base: Path) -> 
         if choice == AUTO:
             logger.info("Argosy's own supervisor runs the units: %s", reason)
         return Processes(loop, base)
-    from ..systemd.claim import claim
-    from ..systemd.processes import SystemdProcesses
-
     try:
         claimed = claim(base)
     except ValueError as error:

@@ -21,6 +21,7 @@ from kernel.ports import VolumeError
 from ._proxy import proxy_in
 from .process import Restic
 from .salvage import Blob, MasterKey, salvaged
+lazy from ..http_client import fetch
 
 FOLDER = "damaged"
 _REQUEST_S = 120.0
@@ -112,8 +113,6 @@ class _Bucket:
         self._request("DELETE", name)
 
     def _request(self, method: str, name: str, data: bytes = b"", may_redirect: bool = True) -> bytes:
-        from ..http_client import fetch
-
         path = quote(f"{self._root}/{name}")
         url = f"{self._scheme}://{self._host}{path}"
         headers = self._signed(method, path, data) | {"content-type": "application/octet-stream"}

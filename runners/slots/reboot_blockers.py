@@ -12,6 +12,8 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import urlencode, urljoin
 
+lazy from ..http_client import environment_proxy, fetch
+
 #: Where login programs and systemd-logind record sessions.
 UTMP = Path("/run/utmp")
 SESSIONS = Path("/run/systemd/sessions")
@@ -62,8 +64,6 @@ def query(server: str, expression: str, seconds: float) -> str:
 
     Raises ``OSError`` and ``ValueError`` if there is no answer.
     """
-    from ..http_client import environment_proxy, fetch
-
     url = f"{server.rstrip('/')}/api/v1/query?{urlencode({'query': expression})}"
     for _ in range(_REDIRECTS_MAX + 1):
         response = fetch(url, seconds=seconds, bytes_max=ANSWER_BYTES_MAX, proxy=environment_proxy(url))

@@ -17,6 +17,8 @@ from fleet.steering.records import Provider
 from ..children import run_job
 from .alive import is_alive
 from .clouds import Cloud
+lazy from .digitalocean import DigitalOcean
+lazy from .hetzner import Hetzner
 
 
 class DnsResult(Struct):
@@ -69,11 +71,7 @@ def in_thread(work: Callable[[], object], done: Done) -> None:
 
 def _cloud(account: Account) -> Cloud:
     if account.election.provider is Provider.HETZNER:
-        from .hetzner import Hetzner
-
         return Hetzner(account)
-    from .digitalocean import DigitalOcean
-
     return DigitalOcean(account)
 
 

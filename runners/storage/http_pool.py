@@ -7,6 +7,8 @@ from collections.abc import Callable
 from functools import partial
 from http.client import HTTPException
 
+lazy import urllib3
+
 #: The idle connections that are kept for each server.
 _IDLE_MAX = 32
 
@@ -15,8 +17,6 @@ class HttpPool:
     """``make_tls`` is called for each new connection, so that renewed certificates take effect; None: plain HTTP."""
 
     def __init__(self, connect_s: float, read_s: float, make_tls: Callable[[], ssl.SSLContext] | None) -> None:
-        import urllib3  # slow to import, and only hosts with an external etcd need it
-
         class Connection(urllib3.connection.HTTPSConnection):
             def connect(self) -> None:
                 self.ssl_context = make_tls() if make_tls else None
@@ -32,8 +32,6 @@ class HttpPool:
 
     def post(self, endpoint: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
         """Status and body of the response of ``HOST:PORT``; raises ``OSError`` or ``HTTPException``."""
-        import urllib3
-
         try:
             if (pool := self._pools.get(endpoint)) is None:
                 url = urllib3.util.parse_url(f"//{endpoint}")

@@ -13,6 +13,9 @@ from pathlib import Path
 
 import atheris
 
+from . import eager
+
+eager.install()
 with atheris.instrument_imports(
     include=["actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "transport"], enable_loader_override=False
 ):

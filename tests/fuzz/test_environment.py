@@ -1,4 +1,4 @@
-"""The guided half of ``make fuzz`` runs on Python 3.14, so what it imports must not use newer syntax."""
+"""The guided half of ``make fuzz`` runs on Python 3.14, so what it imports must not use other newer syntax than ``lazy``."""
 
 import ast
 import subprocess
@@ -6,8 +6,14 @@ import sys
 from pathlib import Path
 
 from ..test_tidy import ROOT
+from .eager import without_lazy
 
-LIST = "import sys, tests.fuzz.targets; print(*(getattr(m, '__file__', None) for m in list(sys.modules.values())), sep='\\n')"
+LIST = """
+import sys
+sys.set_lazy_imports_filter(lambda importer, *_: importer.partition(".")[0] in sys.stdlib_module_names)
+import tests.fuzz.targets
+print(*(getattr(module, "__file__", None) for module in list(sys.modules.values())), sep="\\n")
+"""
 
 
 def test_the_parsers_have_the_syntax_of_python_3_14():
@@ -15,4 +21,4 @@ def test_the_parsers_have_the_syntax_of_python_3_14():
     own = [path for path in loaded if path.suffix == ".py" and path.is_relative_to(ROOT) and ".venv" not in path.parts]
     assert ROOT / "fleet/unitfile/syntax.py" in own
     for path in own:
-        ast.parse(path.read_text(), path, feature_version=(3, 14))
+        ast.parse(without_lazy(path.read_bytes()), path, feature_version=(3, 14))

@@ -14,7 +14,7 @@ import pytest
 from fleet.backups.volume_backups import STAGING_PREFIX
 from host.config import HostConfig
 from host.membership import HostError, Membership
-from host.recovery import _clearing, rejoin
+from host.recovery import rejoin
 from runners.volumes.returned import ReturnedVolumes
 
 CONFIG = HostConfig(name="h1", join=["127.0.0.1:1"], token="new")
@@ -51,7 +51,7 @@ class Machine:
         self.clear = Mock()
         patch.setattr(rejoin, "clusters_at", self.clusters_at)
         patch.setattr(rejoin, "request_admission", self.admit)
-        patch.setattr(_clearing, "clear_machine", self.clear)
+        patch.setattr(rejoin, "clear_machine", self.clear)
         patch.setattr(rejoin, "reserved_ports", nullcontext)
         patch.setattr(rejoin, "_start_again", Mock())
         patch.setattr(rejoin, "_volumes", lambda *_: [("/var/lib/shop", False), ("/var/lib/shop/inner", False)])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from msgspec import Struct
 
@@ -15,14 +15,12 @@ from fleet.figures.values import RequestFigures
 from fleet.troubles.report import Problem
 from fleet.troubles.survival import Survival
 from fleet.version import BACKS_UP_RELEASES, KEEPS_SERVICES, Since
+lazy from fleet.apps.deployed import Deployed
 
 from ..arguments import Arguments, FilesArguments, SentAgo
 from ..verb import Deferred, Verb, optional
 from .logs import LogStream
 from .rows import PlanRow, ScheduleRow, UnitRow
-
-if TYPE_CHECKING:
-    from fleet.apps.deployed import Deployed
 
 
 class AppArguments(Arguments, frozen=True):
@@ -398,8 +396,6 @@ class Removed(Struct):
 
 @Deferred
 def _deployed() -> type[Deployed | None]:
-    from fleet.apps.deployed import Deployed
-
     return optional(Deployed)
 
 

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from msgspec import Struct
 
 from fleet.apps.rehearsals.records import Candidate, NewImage, Probe, Purpose, Rehearsals
 from fleet.sessions import PageRequests
 lazy from fleet.apps.rehearsals.comparison import Subject
+lazy from fleet.apps.rehearsals.updates import Tag
 
 from ..arguments import UnitFile
 from ..verb import Deferred, Verb
 from .app import AppArguments, DeployArguments
-
-if TYPE_CHECKING:
-    from fleet.apps.rehearsals.updates import Tag
 
 #: In the place of a calendar: once, at once; and no longer.
 NOW = "now"
@@ -112,8 +108,6 @@ def deployment_of(name: str, candidate: Candidate) -> DeployArguments:
 
 @Deferred
 def _tags() -> type[list[Tag]]:
-    from fleet.apps.rehearsals.updates import Tag
-
     return list[Tag]
 
 

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from msgspec import Struct
 
 from ..arguments import Arguments, MachineArguments
 from ..verb import Deferred, Query, Verb
-
-if TYPE_CHECKING:
-    from .cluster_status import ClusterStatus, Operations
+lazy from .cluster_status import ClusterStatus, Operations
 
 #: Moves in a minute with which the cluster rebalances by default.
 PER_MINUTE = 6
@@ -211,15 +207,11 @@ class MovedStore(Struct):
 
 @Deferred
 def _status() -> type[ClusterStatus]:
-    from .cluster_status import ClusterStatus
-
     return ClusterStatus
 
 
 @Deferred
 def _operations() -> type[Operations]:
-    from .cluster_status import Operations
-
     return Operations
 
 

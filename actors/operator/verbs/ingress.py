@@ -8,6 +8,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 
 from fleet.cluster.firewall_commands import FirewallKind
 from fleet.ingress.server_errors import Answers
+lazy from fleet.troubles._starts_at_work import interruption
 
 from ..arguments import Arguments
 from ..verb import Verb
@@ -153,8 +154,6 @@ class Outages(Struct, frozen=True):
         """Return the warning about the starts, if there are any."""
         if not self.starts:
             return []
-        from fleet.troubles._starts_at_work import interruption  # It is slow to import.
-
         return [interruption(cause, self.starts)]
 
     def about_stop(self, cause: str) -> list[str]:

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from msgspec import Struct
 
 from ..arguments import Arguments, MachineArguments
 from ..verb import Deferred, Verb
-
-if TYPE_CHECKING:
-    from .lock_status import GroupStatus
+lazy from .lock_status import GroupStatus
 
 
 class GroupArguments(Arguments, frozen=True):
@@ -63,8 +59,6 @@ class Released(Struct):
 
 @Deferred
 def _groups() -> type[list[GroupStatus]]:
-    from .lock_status import GroupStatus
-
     return list[GroupStatus]
 
 

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from msgspec import Meta, Struct
 
 from ..arguments import Arguments, FilesArguments, PageArguments, SentAgo, UnitArguments, UnitsArguments
 from ..verb import Deferred, Verb, either
 from .logs import Logs
-
-if TYPE_CHECKING:
-    from .rows import FileRow, UnitRow
-    from .unit_status import Explanation, UnitDetails, UnitPage, UnitStatus
+lazy from .rows import FileRow, UnitRow
+lazy from .unit_status import Explanation, UnitDetails, UnitPage, UnitStatus
 
 
 class SubmitArguments(FilesArguments, frozen=True):
@@ -159,43 +157,31 @@ class SessionNews(Struct):
 
 @Deferred
 def _rows() -> type[list[UnitRow]]:
-    from .rows import UnitRow
-
     return list[UnitRow]
 
 
 @Deferred
 def _files() -> type[list[FileRow]]:
-    from .rows import FileRow
-
     return list[FileRow]
 
 
 @Deferred
 def _details() -> type[list[UnitDetails]]:
-    from .unit_status import UnitDetails
-
     return list[UnitDetails]
 
 
 @Deferred
 def _status() -> type[UnitStatus]:
-    from .unit_status import UnitStatus
-
     return UnitStatus
 
 
 @Deferred
 def _explanation() -> type[Explanation]:
-    from .unit_status import Explanation
-
     return Explanation
 
 
 @Deferred
 def _page() -> type[UnitPage]:
-    from .unit_status import UnitPage
-
     return UnitPage
 
 

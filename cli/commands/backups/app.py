@@ -29,6 +29,7 @@ from fleet.volumes import kept
 from kernel.errors import Missing
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from fleet.apps.project import ProjectError, check_name
 
 from ...apps import rehearsals
 from ...apps._interruptions import stated
@@ -205,8 +206,6 @@ def app_backup(
 
 
 def _end_schedules(session: ClientSession, name: str, with_verification: bool) -> Answer:
-    from fleet.apps.project import ProjectError, check_name  # It is slow to import.
-
     try:
         check_name(name)
     except ProjectError as error:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO
+from typing import BinaryIO
 
 import click
 import msgspec
@@ -23,9 +23,11 @@ from ...session import FAILED, USAGE, ClientSession, die
 from ..options import answers, pass_session
 from ..settings import read_settings_file
 from .app import REPOSITORY_S
-
-if TYPE_CHECKING:
-    from ...rebuild.report import MissingPart
+lazy from ...rebuild import report
+lazy from ...rebuild.lost_cluster import LostCluster
+lazy from ...rebuild.report import MissingPart
+lazy from ...rebuild.steps import Rebuilder
+lazy from ...settings import file
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -71,11 +73,6 @@ def cluster_rebuild(
     network and the storage, only reads the repository, and starts nothing except the sealed clones of --verify. You can
     interrupt the command, and repeat it.
     """
-    from ...rebuild import report
-    from ...rebuild.lost_cluster import LostCluster
-    from ...rebuild.steps import Rebuilder
-    from ...settings import file
-
     if verify and is_confirmed:
         die(f"--verify is for a rehearsal, and cannot be combined with {CONFIRMATION}", USAGE)
     keyring = _read_keyring(recovery_key)

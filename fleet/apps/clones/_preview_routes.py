@@ -6,8 +6,6 @@ See docs/decisions/clones.md#a-preview-is-a-clone-with-fixed-protections.
 
 from __future__ import annotations
 
-__lazy_modules__ = ["fleet.apps.service_names"]
-
 import re
 from collections.abc import Iterable, Mapping
 from ipaddress import ip_network
@@ -23,7 +21,7 @@ from ...unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
 from ...unitfile.ingress.routes import TCP, TLS, WILDCARD, Route
 from ...unitfile.spec import UnitSpec
 from ..project import NAME_CHARS_MAX, ProjectError, check_name, scoped
-from ..service_names import name_in_spec
+lazy from ..service_names import name_in_spec
 
 #: The range of a route that admits nobody, because no packet has this source.
 NOBODY = ("::/128",)

@@ -6,7 +6,6 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from fleet.network.port import NetworkError
 from fleet.storage.cluster import Member, StorageCluster
@@ -16,9 +15,7 @@ from fleet.storage.status import StorageStatus
 from kernel.errors import Failed
 
 from ..._defects import report_port_defect
-
-if TYPE_CHECKING:
-    from .machine import Servers
+lazy from .machine import Servers
 
 logger = logging.getLogger("argosy.storage")
 
@@ -78,8 +75,6 @@ class HostStorageServers(StorageServers):
             self._servers.close()
 
     def _call[T](self, lane: str, work: Callable[[Servers], T], done: Done[T]) -> None:
-        from .machine import Servers
-
         servers = self._servers = self._servers or Servers(self._folder)
 
         def run() -> None:

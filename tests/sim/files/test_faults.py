@@ -32,7 +32,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         (tmp_path / "shop" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "shop" / name).write_text(text)
     monkeypatch.chdir(tmp_path / "shop")
-    monkeypatch.setattr("actors.blobs.kinds.VOLUME", replace(VOLUME, piece_bytes_max=8_000))
+    monkeypatch.setattr("cli.files.imports.VOLUME", replace(VOLUME, piece_bytes_max=8_000))
 
 
 @pytest.fixture

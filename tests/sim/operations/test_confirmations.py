@@ -63,7 +63,7 @@ def test_a_tour_visits_the_machines_that_it_has_named(monkeypatch):
         world.run(60)
 
     visitor = mock.MagicMock(**{"fetch.return_value": ""})
-    monkeypatch.setattr("cli.tour.Visitor", lambda *_: visitor)
+    monkeypatch.setattr("cli.commands.ingress_steering.Visitor", lambda *_: visitor)
     with World(1, Faults()) as world:
         rented = Rented(world, monkeypatch, 1, 2)
         rented.enable()
