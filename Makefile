@@ -11,6 +11,7 @@ COLLECTED := $(VENV)/.collected
 QUICK_READY := $(VENV)/.quick-ready
 # Exact versions of everything that is installed here; `make lock` renews them.
 PIP := $(BIN)/python -m pip install -q --no-input --constraint constraints.txt
+BUILD_TOOLS := hatchling editables setuptools plotly
 # Tests that run beside each other: enough to keep two cores busy.  More would only add idle clusters.
 LANES ?= 5
 PYTEST := PYTHONHASHSEED=0 $(BIN)/python -m pytest
@@ -63,13 +64,13 @@ $(ENVIRONMENT):
 	$(PYTHON) -m venv --clear $(VENV)
 
 # The build runs in this environment, so that its tools have exact versions, too.
-$(INSTALLED): pyproject.toml constraints.txt | $(ENVIRONMENT)
-	$(PIP) hatchling editables setuptools
+$(INSTALLED): pyproject.toml constraints.txt hatch_build.py | $(ENVIRONMENT)
+	$(PIP) $(BUILD_TOOLS)
 	$(PIP) --no-build-isolation --editable .
 	@touch $@
 
-$(INSTALLED_TEST): pyproject.toml constraints.txt | $(ENVIRONMENT)
-	$(PIP) hatchling editables setuptools
+$(INSTALLED_TEST): pyproject.toml constraints.txt hatch_build.py | $(ENVIRONMENT)
+	$(PIP) $(BUILD_TOOLS)
 	$(PIP) --no-build-isolation --editable '.[test]'
 	@touch $@ $(INSTALLED)
 
@@ -168,7 +169,7 @@ compiled: $(WHEEL)
 	find $(COMPILED) -mindepth 1 -maxdepth 1 ! -name .venv -exec rm -rf {} +
 	tar -c --exclude=__pycache__ --anchored --exclude=dist --exclude=build * .ci .gitignore .python-version | tar -x -C $(COMPILED)
 	$(PYTHON) -m zipfile -e dist/*.whl $(COMPILED)
-	rm -r $(COMPILED)/*.dist-info $(COMPILED)/cli/example_files $(COMPILED)/cli/deploy_files $(COMPILED)/bench/results
+	rm -r $(COMPILED)/*.dist-info $(COMPILED)/cli/example_files $(COMPILED)/cli/deploy_files $(COMPILED)/cli/vendor_files $(COMPILED)/bench/results
 	ln -s $(CURDIR)/bench/results $(COMPILED)/bench/results
 	ln -s $(CURDIR)/.git $(COMPILED)/.git
 	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST)

@@ -5,10 +5,13 @@ from __future__ import annotations
 import subprocess
 import sys
 import zipfile
+from importlib import metadata
 from pathlib import Path
 
 import pytest
 
+from cli.console import libraries
+from cli.provision import package
 from gateway.page_files import FOLDER
 
 from .test_tidy import PACKAGES
@@ -42,3 +45,20 @@ def test_the_wheel_runs_without_the_checkout(wheel: Path, tmp_path: Path) -> Non
     )
     done = subprocess.run([sys.executable, "-P", "-c", code], cwd="/", capture_output=True, text=True, check=True)
     assert done.stdout.startswith(str(tmp_path))
+
+
+def test_the_wheel_brings_the_script_for_graphs_and_does_not_require_plotly(wheel: Path, tmp_path: Path) -> None:
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(tmp_path)
+    (installed,) = metadata.distributions(path=[str(tmp_path)])
+    assert not [text for text in installed.requires if text.startswith("plotly") and "extra" not in text]
+    code = "from cli.console.libraries import find; print(find('/ui/vendor/plotly.js'))"
+    script = Path(subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True).strip())
+    assert script.resolve().is_relative_to(tmp_path)
+    assert "plotly.js v" in script.read_text()[:100]
+    assert "Permission is hereby granted" in script.with_name("plotly.LICENSE.txt").read_text()
+
+
+def test_a_package_that_is_assembled_from_this_installation_has_the_script_for_graphs() -> None:
+    program = package.runnable(package.own_program(), "amd64")
+    assert program.keys() >= {*libraries.SCRIPTS.values(), "cli/vendor_files/plotly.LICENSE.txt"}

@@ -1,19 +1,17 @@
-"""The scripts that the console's page takes from dependencies."""
+"""The scripts of other projects that the console's page loads; ``hatch_build.py`` adds them to the installation."""
 
 from __future__ import annotations
 
-from importlib.util import find_spec
+from importlib import metadata
 from pathlib import Path
 
-#: By the path of a URL: the package, and the file in it.
-SCRIPTS = {"/ui/vendor/plotly.js": ("plotly", "package_data/plotly.min.js")}
+#: By the path of a URL: the installed file.  An editable installation has it too, outside the checkout.
+SCRIPTS = {"/ui/vendor/plotly.js": "cli/vendor_files/plotly.js"}
 
 
 def find(path: str) -> Path | None:
-    """The script at a URL's path, if its package is installed; that is not imported."""
+    """The script at a URL's path, if it is installed."""
     if path not in SCRIPTS:
         return None
-    package, name = SCRIPTS[path]
-    spec = find_spec(package)
-    file = Path(spec.origin).parent / name if spec is not None and spec.origin is not None else None
-    return file if file is not None and file.is_file() else None
+    file = Path(str(metadata.distribution("argosy").locate_file(SCRIPTS[path])))
+    return file if file.is_file() else None

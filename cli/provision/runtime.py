@@ -30,8 +30,7 @@ _UNUSED = re.compile(
     rf"|^lib/python{PYTHON}/(config-|ensurepip|idlelib|pydoc_data|site-packages|test/|tkinter|turtle)"
     r"|/lib-dynload/(_ctypes_test|_curses|_test|_tkinter|_xx|readline|xx)"
 )
-#: Of plotly, the console needs only plotly.js.
-_UNUSED_IN_WHEELS = re.compile(r"[^/]+\.data/|_plotly_utils/|plotly/(?!__init__\.py$|package_data/plotly\.min\.js$)")
+_UNUSED_IN_WHEELS = re.compile(r"[^/]+\.data/")
 #: Python trusts the machine's authorities, follows its time zones, and ignores the packages of users.
 ADDITIONS: Tree = {
     "bin/python": File(link=f"python{PYTHON}"),

@@ -22,8 +22,6 @@ CONDA = {"python", "bzip2", "libexpat", "libffi", "liblzma", "libmpdec", "libuui
 RESTIC = "0.18"
 #: The release of Debian that has this restic for arm64, which conda-forge lacks.
 DEBIAN = "http://deb.debian.org/debian trixie main"
-#: Only the parts of plotly that are left out need it.
-UNUSED = {"narwhals"}
 #: Local folders of wheels are not available to others.
 ONLY_PYPI = ("PIP_CONFIG_FILE=/dev/null", "PIP_FIND_LINKS=", "PIP_EXTRA_INDEX_URL=")
 
@@ -72,7 +70,7 @@ def wheels(architecture: str, scratch: str) -> set[tuple[str, str]]:
     command += ["--only-binary=:all:", f"--python-version={PYTHON}", f"--constraint={ROOT}/constraints.txt"]
     command += [f"--platform=manylinux{tag}_{ARCHITECTURES[architecture]}" for tag in tags]
     plan = json.loads(subprocess.check_output(["env", *ONLY_PYPI, *command, *wanted]))
-    found = (one["download_info"] for one in plan["install"] if one["metadata"]["name"] not in UNUSED)
+    found = (one["download_info"] for one in plan["install"])
     return {(Path(one["url"]).name, one["archive_info"]["hashes"]["sha256"]) for one in found}
 
 
