@@ -52,9 +52,9 @@ def test_the_wheel_brings_the_script_for_graphs_and_does_not_require_plotly(whee
         archive.extractall(tmp_path)
     (installed,) = metadata.distributions(path=[str(tmp_path)])
     assert not [text for text in installed.requires if text.startswith("plotly") and "extra" not in text]
-    code = "from cli.console.libraries import find; print(find('/ui/vendor/plotly.js'))"
+    code = "import os; from cli.console.libraries import find; print(os.path.abspath(find('/ui/vendor/plotly.js')))"
     script = Path(subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True).strip())
-    assert script.resolve().is_relative_to(tmp_path)
+    assert script.is_relative_to(tmp_path)
     assert "plotly.js v" in script.read_text()[:100]
     assert "Permission is hereby granted" in script.with_name("plotly.LICENSE.txt").read_text()
 
