@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-from importlib import import_module
 
 import click
 
@@ -12,48 +11,76 @@ from fleet.version import VERSION
 from runners.machine import garbage_collector
 from transport.client import ClientTimeout, UnreachableError
 
+from .commands.lazy import Loaders, on_demand
 from .output.terminal import protect
 from .session import TIMED_OUT, UNREACHABLE, USAGE, ClientSession, ExpiredContext, die, with_context
 from .usage.durations import Duration
 from .usage.help import Group
 from .usage.rewriting import rewrite
+lazy from .commands.access import access
+lazy from .commands.actor import actor
+lazy from .commands.app import app
+lazy from .commands.certificate import certificate
+lazy from .commands.cluster import cluster
+lazy from .commands.console import console
+lazy from .commands.demo import demo, demo_update
+lazy from .commands.doctor import doctor
+lazy from .commands.events import events
+lazy from .commands.host import check_config, start
+lazy from .commands.image import image
+lazy from .commands.ingress import ingress
+lazy from .commands.kv import kv
+lazy from .commands.local import down, local, up
+lazy from .commands.lock import lock
+lazy from .commands.machine import machine
+lazy from .commands.network import network
+lazy from .commands.notify import notify
+lazy from .commands.os_image import os_group
+lazy from .commands.overview import top
+lazy from .commands.release import release_group
+lazy from .commands.secret import registry, secret
+lazy from .commands.service import service
+lazy from .commands.storage import storage
+lazy from .commands.unit import unit
+lazy from .commands.version import version
+lazy from .commands.volume import volume
+lazy from .examples import examples
 lazy from .shell_completion import prepare
 
-#: Where each command is: its module, and its name there.  Only the command that runs is loaded.
-COMMANDS: dict[str, tuple[str, str]] = {
-    "up": ("commands.local", "up"),
-    "down": ("commands.local", "down"),
-    "local": ("commands.local", "local"),
-    "start": ("commands.host", "start"),
-    "check-config": ("commands.host", "check_config"),
-    "version": ("commands.version", "version"),
-    "demo": ("commands.demo", "demo"),
-    "demo-update": ("commands.demo", "demo_update"),
-    "examples": ("examples", "examples"),
-    "cluster": ("commands.cluster", "cluster"),
-    "machine": ("commands.machine", "machine"),
-    "app": ("commands.app", "app"),
-    "unit": ("commands.unit", "unit"),
-    "service": ("commands.service", "service"),
-    "kv": ("commands.kv", "kv"),
-    "lock": ("commands.lock", "lock"),
-    "actor": ("commands.actor", "actor"),
-    "volume": ("commands.volume", "volume"),
-    "storage": ("commands.storage", "storage"),
-    "image": ("commands.image", "image"),
-    "network": ("commands.network", "network"),
-    "secret": ("commands.secret", "secret"),
-    "registry": ("commands.secret", "registry"),
-    "certificate": ("commands.certificate", "certificate"),
-    "ingress": ("commands.ingress", "ingress"),
-    "access": ("commands.access", "access"),
-    "events": ("commands.events", "events"),
-    "console": ("commands.console", "console"),
-    "doctor": ("commands.doctor", "doctor"),
-    "top": ("commands.overview", "top"),
-    "notify": ("commands.notify", "notify"),
-    "release": ("commands.release", "release_group"),
-    "os": ("commands.os_image", "os_group"),
+COMMANDS: Loaders = {
+    "up": lambda: up,
+    "down": lambda: down,
+    "local": lambda: local,
+    "start": lambda: start,
+    "check-config": lambda: check_config,
+    "version": lambda: version,
+    "demo": lambda: demo,
+    "demo-update": lambda: demo_update,
+    "examples": lambda: examples,
+    "cluster": lambda: cluster,
+    "machine": lambda: machine,
+    "app": lambda: app,
+    "unit": lambda: unit,
+    "service": lambda: service,
+    "kv": lambda: kv,
+    "lock": lambda: lock,
+    "actor": lambda: actor,
+    "volume": lambda: volume,
+    "storage": lambda: storage,
+    "image": lambda: image,
+    "network": lambda: network,
+    "secret": lambda: secret,
+    "registry": lambda: registry,
+    "certificate": lambda: certificate,
+    "ingress": lambda: ingress,
+    "access": lambda: access,
+    "events": lambda: events,
+    "console": lambda: console,
+    "doctor": lambda: doctor,
+    "top": lambda: top,
+    "notify": lambda: notify,
+    "release": lambda: release_group,
+    "os": lambda: os_group,
 }
 #: The same, as the help lists them.
 SECTIONS = {
@@ -67,21 +94,13 @@ SECTIONS = {
 
 
 class RootGroup(Group):
-    """The groups and commands of :data:`COMMANDS`, each loaded when it is asked for."""
+    """The command ``argosy`` itself."""
 
     has_stored_summaries = True
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """The names of all commands, in the order of the help."""
         return " ".join(SECTIONS.values()).split()
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Import a command; None for an unknown name."""
-        if cmd_name not in COMMANDS:
-            return None
-        module, name = COMMANDS[cmd_name]
-        found: click.Command = getattr(import_module(f".{module}", __package__), name)
-        return found
 
     def sections(self, ctx: click.Context) -> dict[str, str]:
         """Return :data:`SECTIONS`."""
@@ -98,6 +117,7 @@ _SETTINGS = {"help_option_names": ["-h", "--help"], "color": True}
 
 @click.group(
     cls=RootGroup,
+    commands=on_demand(COMMANDS),
     context_settings=_SETTINGS,
     epilog="New here? With servers, run 'argosy machine add', 'argosy app deploy' and 'argosy doctor'. "
     "Without, run 'argosy up --detach' and 'argosy top'.",

@@ -11,8 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from cli.main import COMMANDS
-
 #: On one worker, which reads the files once.
 pytestmark = pytest.mark.xdist_group("tidy")
 ROOT = Path(__file__).resolve().parent.parent
@@ -444,7 +442,7 @@ def test_no_file_is_unused() -> None:
         "runners.sim.volumes",
         "kernel.sim",
     }
-    names: set[str] = {f"cli.{module}" for module, _ in COMMANDS.values()}
+    names: set[str] = set()
     for package in PACKAGES:
         for path, tree in modules(package):
             parent = ".".join(path.relative_to(ROOT).with_suffix("").parts[:-1])

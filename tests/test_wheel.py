@@ -39,8 +39,8 @@ def test_the_wheel_runs_without_the_checkout(wheel: Path, tmp_path: Path) -> Non
     page = [path.relative_to(FOLDER) for path in FOLDER.rglob("*.*")]
     assert Path("index.html") in page and all((tmp_path / "gateway" / "page" / name).exists() for name in page)
     code = (
-        f"import sys; sys.path.insert(0, {str(tmp_path)!r}); import cli.main as m, importlib\n"
-        "for module, _ in m.COMMANDS.values(): importlib.import_module(f'cli.{module}')\n"
+        f"import sys; sys.path.insert(0, {str(tmp_path)!r}); import cli.main as m\n"
+        "for load in m.COMMANDS.values(): load()\n"
         "print(m.__file__)"
     )
     done = subprocess.run([sys.executable, "-P", "-c", code], cwd="/", capture_output=True, text=True, check=True)

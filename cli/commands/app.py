@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import click
@@ -26,6 +25,7 @@ from ..apps.status import APP_TABLE, read_status
 from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..usage.help import Group
 from . import complete
 from ._app_options import (
     accept_option,
@@ -38,7 +38,7 @@ from ._app_options import (
 )
 from ._own_application import READS, Effect, ProjectCommand, application_argument, by_options, preview_option
 from ._site_outages import warn_of_outages, warn_of_starts
-from .lazy import LazyGroup
+from .lazy import Loaders, on_demand
 from .options import (
     answers,
     as_json_option,
@@ -61,7 +61,7 @@ lazy from ._app_output import describe_relapse, follow_release
 lazy from ._app_previews import app_previews, remove_preview
 lazy from .app_clone import app_clone
 lazy from .app_maintenance import app_maintenance
-lazy from .app_services import COMMANDS
+lazy from .app_services import app_cp, app_exec, app_forward, app_run, app_scale, app_start, app_stop
 lazy from .app_updates import app_rehearsals, app_update
 lazy from .backups.app import app_backup, app_backups, app_restore, back_up_now
 lazy from .logs import app_logs
@@ -112,14 +112,27 @@ def _rehearsed(release: ReleaseRow) -> str:
     return f"passed rehearsal {release.rehearsal}" if release.rehearsal else ""
 
 
-def _lazy_commands() -> Iterator[click.Command]:
-    """Yield the subcommands whose modules are slow to import, so that they are loaded only when they are needed."""
-    yield from COMMANDS
-    yield from (app_backup, app_backups, app_clone, app_logs, app_maintenance, app_rehearsals, app_restore, app_update)
-    yield app_previews
+_OTHER_COMMANDS: Loaders = {
+    "exec": lambda: app_exec,
+    "run": lambda: app_run,
+    "stop": lambda: app_stop,
+    "start": lambda: app_start,
+    "scale": lambda: app_scale,
+    "cp": lambda: app_cp,
+    "forward": lambda: app_forward,
+    "backup": lambda: app_backup,
+    "backups": lambda: app_backups,
+    "clone": lambda: app_clone,
+    "logs": lambda: app_logs,
+    "maintenance": lambda: app_maintenance,
+    "rehearsals": lambda: app_rehearsals,
+    "restore": lambda: app_restore,
+    "update": lambda: app_update,
+    "previews": lambda: app_previews,
+}
 
 
-@click.group(cls=LazyGroup, load=_lazy_commands)
+@click.group(cls=Group, commands=on_demand(_OTHER_COMMANDS))
 def app() -> None:
     """Deploy applications, and roll them back.
 

@@ -325,6 +325,3 @@ def app_forward(session: ClientSession, name: str, service: str, ports: str, ind
     with ending_cleanly(), listener:
         click.echo(f"forwarding 127.0.0.1:{listener.getsockname()[1]} to port {port} of {service}")
         forwarding.serve(nearest(session, replica), listener, locate, port)
-
-
-COMMANDS = (app_exec, app_run, app_stop, app_start, app_scale, app_cp, app_forward)

@@ -20,9 +20,10 @@ from ..output import show
 from ..output.show import Answer, ColumnsOf, Table
 from ..session import USAGE, ClientSession, die
 from ..usage.durations import Duration
+from ..usage.help import Group
 from . import complete
 from ._costs import warn_of_costs
-from .lazy import LazyGroup
+from .lazy import Loaders, on_demand
 from .machine import machine_remove
 from .options import answers, lists, pass_session
 lazy from .backups.cluster import cluster_backup, cluster_backups
@@ -63,13 +64,23 @@ _MOVE_COLUMNS: ColumnsOf[cluster_verbs.MoveRow] = [
 ]
 
 
-def _more_commands() -> list[click.Command]:
-    backups = [cluster_backup, cluster_backups, cluster_rebuild, cluster_export, cluster_apply]
-    recoveries = [snapshot, cluster_takeover, cluster_recover]
-    return [cluster_add, cluster_token, cluster_user_data, cluster_upgrade, *recoveries, *backups]
+_OTHER_COMMANDS: Loaders = {
+    "add": lambda: cluster_add,
+    "token": lambda: cluster_token,
+    "user-data": lambda: cluster_user_data,
+    "upgrade": lambda: cluster_upgrade,
+    "snapshot": lambda: snapshot,
+    "takeover": lambda: cluster_takeover,
+    "recover": lambda: cluster_recover,
+    "backup": lambda: cluster_backup,
+    "backups": lambda: cluster_backups,
+    "rebuild": lambda: cluster_rebuild,
+    "export": lambda: cluster_export,
+    "apply": lambda: cluster_apply,
+}
 
 
-@click.group(cls=LazyGroup, load=_more_commands)
+@click.group(cls=Group, commands=on_demand(_OTHER_COMMANDS))
 def cluster() -> None:
     """Inspect, extend, upgrade and back up the cluster."""
 

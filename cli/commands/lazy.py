@@ -1,35 +1,22 @@
-"""A group that imports its rarer commands on demand, because imports dominate the time of a short command."""
+"""Lets a group name a command without resolving its lazy import, because imports dominate the time of a short one."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections import ChainMap, UserDict
+from collections.abc import Callable, MutableMapping
 from typing import Any
 
 import click
 
-from ..usage.help import Group
+#: By the name of each command, a function that returns it.
+type Loaders = dict[str, Callable[[], click.Command]]
 
 
-class LazyGroup(Group):
-    """Calls ``load`` for more commands when all are listed, or when a name is not among those that it has."""
+class _Loading(UserDict[str, Any]):
+    def __getitem__(self, name: str) -> Any:
+        return self.data[name]()
 
-    def __init__(self, *args: Any, load: Callable[[], Iterable[click.Command]], **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self._load = load
 
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        """The names of all commands."""
-        self._add_the_rest()
-        return super().list_commands(ctx)
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """The command of a name; None if there is none."""
-        if cmd_name not in self.commands:
-            self._add_the_rest(until=cmd_name)
-        return super().get_command(ctx, cmd_name)
-
-    def _add_the_rest(self, until: str = "") -> None:
-        for command in self._load():
-            self.add_command(command)
-            if command.name == until:
-                return
+def on_demand(loaders: Loaders) -> MutableMapping[str, click.Command]:
+    """Return the ``commands`` of a group, to which it may add others."""
+    return ChainMap({}, _Loading(loaders))

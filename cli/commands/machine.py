@@ -23,11 +23,12 @@ from ..following import Advice, deadline_of, going_on
 from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
+from ..usage.help import Group
 from . import complete
 from ._costs import warn_of_costs
 from ._exposure import fetch_advice
 from ._site_outages import warn_of_outages, warn_of_starts
-from .lazy import LazyGroup
+from .lazy import Loaders, on_demand
 from .options import answers, lists, no_block_option, pass_session, shows
 lazy from .. import retirement
 lazy from ..apps._interruptions import stated
@@ -41,11 +42,14 @@ _UNITS_NAMED_MAX = 20
 _STARTS_S = 900.0
 
 
-def _more_commands() -> list[click.Command]:
-    return [machine_add, machine_reboot, machine_updates]
+_OTHER_COMMANDS: Loaders = {
+    "add": lambda: machine_add,
+    "reboot": lambda: machine_reboot,
+    "updates": lambda: machine_updates,
+}
 
 
-@click.group(cls=LazyGroup, load=_more_commands)
+@click.group(cls=Group, commands=on_demand(_OTHER_COMMANDS))
 def machine() -> None:
     """Add, inspect, drain, reboot, label and retire machines."""
 

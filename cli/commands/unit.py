@@ -19,9 +19,10 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, print_json, warn
 from ..units.arguments import as_name, resolve
+from ..usage.help import Group
 from . import complete
 from ._site_outages import warn_of_outages, warn_of_starts
-from .lazy import LazyGroup
+from .lazy import Loaders, on_demand
 from .options import answers, as_json_option, lists, no_block_option, pass_session, shows
 lazy from ..apps._interruptions import stated
 lazy from ..files.shipping import Shipment, ship_files
@@ -60,11 +61,19 @@ _HISTORY_COLUMNS: show.Columns = [
 ]
 
 
-def _more_commands() -> list[click.Command]:
-    return [unit_logs, unit_scale, unit_update, unit_rollback, unit_rollout, unit_versions, unit_plan, unit_apply]
+_OTHER_COMMANDS: Loaders = {
+    "logs": lambda: unit_logs,
+    "scale": lambda: unit_scale,
+    "update": lambda: unit_update,
+    "rollback": lambda: unit_rollback,
+    "rollout": lambda: unit_rollout,
+    "versions": lambda: unit_versions,
+    "plan": lambda: unit_plan,
+    "apply": lambda: unit_apply,
+}
 
 
-@click.group(cls=LazyGroup, load=_more_commands)
+@click.group(cls=Group, commands=on_demand(_OTHER_COMMANDS))
 def unit() -> None:
     """Run services, containers, jobs and timers."""
 

@@ -36,8 +36,8 @@ def run(code: str) -> list[str]:
 def test_every_command_loads() -> None:
     code = """
 from cli.main import COMMANDS
-for module, name in COMMANDS.values():
-    print(getattr(importlib.import_module(f"cli.{module}"), name).name)
+for load in COMMANDS.values():
+    print(load().name)
 """
     assert {"app", "console", "machine"} <= set(run(code))
 
