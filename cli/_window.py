@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from fleet import window
 from fleet.version import UNNAMED, VERSION, is_older
 from kernel.errors import BadRequest, Failed
 from transport.client import Client
 from transport.errors import RemoteError
 lazy from actors.operator.verbs import cluster as cluster_verbs
 lazy from actors.operator.verbs import identity as identity_verbs
+lazy from fleet import window
 lazy from transport.local import LocalClient
 
 

@@ -8,9 +8,9 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NoReturn
+lazy from http import HTTPStatus
 
 from actors.operator.command import Command
 from kernel.errors import Exit, Failed, outcome_of

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 
-from ._own_registry import CLUSTER, is_reserved
+lazy from ._own_registry import CLUSTER, is_reserved
 
 
 class Cause(StrEnum):

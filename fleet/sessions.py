@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from .memory_settings import MemorySettings
+lazy from .memory_settings import MemorySettings
 
 #: The most bytes of input in one exchange.
 PIECE_BYTES = 1024 * 1024

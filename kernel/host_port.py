@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_address
+lazy from ipaddress import ip_address
 
 PORT_MAX = 65535
 

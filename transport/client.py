@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import itertools
-import selectors
 import socket
 import ssl
 import threading
@@ -15,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
+lazy import selectors
 
 from kernel.host_port import split_host_port
 
@@ -22,12 +22,12 @@ from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError
 from .frames import FrameReader, frame
 from .handshake import CLIENT, GUEST, MACHINE, Handshake, Hello
-from .race import Reached, race
-from .silence import limit_unacknowledged, probe_when_idle
 from .ssh_tunnel import OPEN_S, SshProcess, Tunnel, could_ask_user
 from .subjects import subject_of
 from .tls import Identity, IdentityError, clear_errors, identity_of, use
 lazy from . import ca
+lazy from .race import Reached, race
+lazy from .silence import limit_unacknowledged, probe_when_idle
 
 #: Longest time that one endpoint has to answer, in seconds.
 CONNECT_S_MAX = 5.0

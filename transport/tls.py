@@ -15,9 +15,9 @@ from typing import Any
 lazy import hashlib
 lazy import tempfile
 
-from kernel import presence
-from kernel.atomic_file import write_atomically
 from kernel.errors import ExpectedError
+lazy from kernel import presence
+lazy from kernel.atomic_file import write_atomically
 
 _MEMORY = "/dev/shm"  # noqa: S108 - only for files without a name
 

@@ -9,16 +9,16 @@ from pathlib import Path
 import click
 from msgspec import Struct
 
-from actors.operator.verbs._app_project import FIND, Found, Relative
 from fleet.apps.records import Checkout
-from fleet.cluster._name import ANY_CLUSTER
+lazy from actors.operator.verbs._app_project import FIND, Found, Relative
 lazy from fleet.apps.clones._preview_routes import service_key
 lazy from fleet.apps.project import ProjectError
+lazy from fleet.cluster._name import ANY_CLUSTER
 
-from ..output import show
 from ..session import FAILED, ClientSession, die, warn
-from . import _cluster_name
 lazy from ..confirmation import agrees
+lazy from ..output import show
+lazy from . import _cluster_name
 lazy from .compose import Heading, heading_in
 
 _NAME = re.compile(r"(?![0-9]+$)[a-z0-9-]+")

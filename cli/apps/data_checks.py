@@ -12,8 +12,8 @@ from actors.operator.verbs.app import DataCheck, DeployArguments
 from transport.errors import RemoteError
 
 from ..following import Advice, Follower, Pulse, deadline_of
-from ..output import show
 from ..session import FAILED, ClientSession, die, warn
+lazy from ..output import show
 
 _OPTION = "--allow-incompatible-data"
 #: Seconds for one answer, in which machines are asked and a pull is awaited.

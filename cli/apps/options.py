@@ -9,8 +9,8 @@ from msgspec import Struct
 lazy from fleet.apps import closed_ports, local_mounts, stored_routes
 lazy from fleet.apps.choices import Changes, Choice, ChoiceKey, Kind
 
-from ..output import show
 from ..session import USAGE, die
+lazy from ..output import show
 lazy from .data import AdoptOptions
 
 

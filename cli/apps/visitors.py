@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 
 from actors.operator.verbs.steering import APPROACHES
-from fleet.troubles.visitors import Entrances, note_on
 from kernel.host_port import host_of, is_loopback
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from fleet.troubles.visitors import Entrances, note_on
 
 from ..session import ClientSession
 

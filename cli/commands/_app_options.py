@@ -10,9 +10,9 @@ from typing import Any
 import click
 
 from ..apps.options import ProjectOptions
-from ..output import show
 from . import complete
 lazy from ..apps.compose import FILE_NAMES
+lazy from ..output import show
 
 pull_option = click.option(
     "--pull", is_flag=True, help="Pull the latest image for each tag, and the base images of builds."

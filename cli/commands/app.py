@@ -20,10 +20,6 @@ lazy from fleet.apps.stored_routes import ListedRoute
 
 from ..apps.data_checks import data_warnings, incompatible_data_option, require_usable_data
 from ..apps.options import ConvertOptions, DeployOptions, PlanOptions
-from ..apps.progress import closed_port, follow_to_end, left_down
-from ..apps.status import APP_TABLE, read_status
-from ..output import show
-from ..output.show import Answer, ColumnsOf, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.help import Group
 from . import complete
@@ -37,7 +33,6 @@ from ._app_options import (
     pull_option,
 )
 from ._own_application import READS, Effect, ProjectCommand, application_argument, by_options, preview_option
-from ._site_outages import warn_of_outages, warn_of_starts
 from .lazy import Loaders, on_demand
 from .options import (
     answers,
@@ -54,11 +49,16 @@ lazy from ..apps._interruptions import state_release, stated
 lazy from ..apps._previews import open_preview
 lazy from ..apps.deployed import read_deployed
 lazy from ..apps.plan_report import Detail, PlanReport
+lazy from ..apps.progress import closed_port, follow_to_end, left_down
 lazy from ..apps.removal import count_down
 lazy from ..apps.rollbacks import begin_data_rollback
+lazy from ..apps.status import APP_TABLE, read_status
 lazy from ..following import Advice, going_on, has_default_timeout
+lazy from ..output import show
+lazy from ..output.show import Answer, ColumnsOf, Table
 lazy from ._app_output import describe_relapse, follow_release
 lazy from ._app_previews import app_previews, remove_preview
+lazy from ._site_outages import warn_of_outages, warn_of_starts
 lazy from .app_clone import app_clone
 lazy from .app_maintenance import app_maintenance
 lazy from .app_services import app_cp, app_exec, app_forward, app_run, app_scale, app_start, app_stop

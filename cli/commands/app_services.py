@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import socket
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import IO, Any
+lazy import shlex
 
 import click
 
@@ -18,19 +18,19 @@ lazy from actors.operator.verbs import access as access_verbs
 lazy from fleet.unitfile.environment import read
 
 from ..apps.containers import exchange_with, first_running, nearest, one_off, running
-from ..output import show
-from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..units.exec import attend, ending_cleanly, terminal_size
 from ..usage.durations import Duration
 from ..usage.rewriting import value_counts, values_after
 from . import complete
 from ._own_application import Effect, ProjectCommand, application_argument, preview_option
-from ._site_outages import warn_of_outages
 from .options import answers, no_block_option, pass_session
 lazy from ..apps import forwarding
 lazy from ..apps.copying import Copier
 lazy from ..following import has_default_timeout
+lazy from ..output import show
+lazy from ..output.show import Answer, Table
+lazy from ._site_outages import warn_of_outages
 
 _REMOTE_PATH = re.compile(r"(\w[\w.-]*):(.+)", re.DOTALL)
 _service = click.argument("service", shell_complete=complete.services)

@@ -13,17 +13,17 @@ from click.core import ParameterSource
 
 from actors.operator.verbs import app as app_verbs
 from fleet.workloads import LogFilter
-from kernel.one_line import as_shown
 lazy from fleet.apps.service_names import ServiceNames, stem_of
+lazy from kernel.one_line import as_shown
 
 from ..moments import time_range
-from ..output import show
 from ..session import USAGE, ClientSession, die, warn
-from ..units.arguments import resolve
 from ..units.log_reader import Line, LogReader
 from . import complete
 from ._own_application import READS, ProjectCommand, application_argument, preview_option
 from .options import as_json_option, pass_session
+lazy from ..output import show
+lazy from ..units.arguments import resolve
 
 #: Seconds between polls for new lines of a log, and for new machines of a unit.
 FOLLOW_S = 0.2

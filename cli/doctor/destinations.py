@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
+lazy import shlex
 
 from msgspec.structs import replace
 
-from actors.operator.verbs import machine as machine_verbs
 from fleet.troubles.equipment import MEMBER, NEW_MACHINE
 from fleet.troubles.report import Problem
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.operator.verbs import machine as machine_verbs
 
 from ..session import ClientSession
 

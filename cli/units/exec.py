@@ -6,10 +6,10 @@ import contextlib
 import os
 import signal
 import sys
-import termios
-import tty
 from collections.abc import Iterator
 lazy import shutil
+lazy import termios
+lazy import tty
 
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.unit import ExchangeArguments

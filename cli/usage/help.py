@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 import click
 
-from . import _summaries
+lazy from . import _summaries
 
 #: The sections of the large groups. A command that is not named here is listed after them.
 COMMAND_SECTIONS = {

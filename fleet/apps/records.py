@@ -7,11 +7,11 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from ..causes import Cause, cause_of_old_message
-from ..ingress.maintenance_page import MaintenancePage
-from ..records import Record, RolloutPolicy, UnitRecord, key_of
-from ..records.units import Served
-from .invocation import Invocation
+lazy from ..causes import Cause, cause_of_old_message
+lazy from ..ingress.maintenance_page import MaintenancePage
+lazy from ..records import Record, RolloutPolicy, UnitRecord, key_of
+lazy from ..records.units import Served
+lazy from .invocation import Invocation
 
 #: :class:`AppRecord` by application.
 APPS = b"/_argosy/apps/"

@@ -5,9 +5,10 @@ with a default may be missing in what is stored, a field that nobody here knows 
 the stored name of a field never changes, though its name in the code may.
 """
 
-from .access import NONCE_BYTES, Access, AuditEntry, CurrentKey, EncryptedSecret, Role
 from .base import Record, dump_list
-from .endpoints import (
+from .rollouts import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord, UnitVersion, load_versions
+lazy from .access import NONCE_BYTES, Access, AuditEntry, CurrentKey, EncryptedSecret, Role
+lazy from .endpoints import (
     EndpointName,
     EndpointRecord,
     NamedPort,
@@ -16,7 +17,7 @@ from .endpoints import (
     endpoints_prefix,
     names_in_endpoint_key,
 )
-from .keys import (
+lazy from .keys import (
     ACCESS,
     AGENTS,
     ALIVE,
@@ -53,7 +54,7 @@ from .keys import (
     name_in,
     names_in,
 )
-from .machines import (
+lazy from .machines import (
     BY_UPDATER,
     AgentRecord,
     AliveRecord,
@@ -66,8 +67,7 @@ from .machines import (
     Turn,
     VoterCount,
 )
-from .rollouts import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord, UnitVersion, load_versions
-from .units import (
+lazy from .units import (
     MOUNTS_MARK,
     Desired,
     End,
@@ -86,8 +86,8 @@ from .units import (
     load_ends,
     load_moves,
 )
-from .updates import ReleaseRollout, UpdateResult, UpdateStatus
-from .volumes import (
+lazy from .updates import ReleaseRollout, UpdateResult, UpdateStatus
+lazy from .volumes import (
     STORAGE_ID,
     STORAGE_NAME,
     VOLUME_UNITS_MAX,

@@ -7,8 +7,8 @@ from enum import StrEnum
 import msgspec
 from msgspec import field
 
-from ..causes import Cause, cause_of_old_message
 from .base import Record
+lazy from ..causes import Cause, cause_of_old_message
 
 
 class RolloutPolicy(Record, frozen=True):

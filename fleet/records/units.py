@@ -12,7 +12,7 @@ from msgspec.structs import force_setattr, replace
 
 from ..causes import OF_PULLS, Cause, cause_of_old_message
 from .base import Record
-from .endpoints import EndpointRecord
+lazy from .endpoints import EndpointRecord
 
 
 class RunId(NamedTuple):

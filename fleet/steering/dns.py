@@ -7,9 +7,9 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 
-from ..network._public_addresses import is_public
-from .election import Candidate, better_ingresses, staying
-from .records import DnsSettings, DnsState
+lazy from ..network._public_addresses import is_public
+lazy from .election import Candidate, better_ingresses, staying
+lazy from .records import DnsSettings, DnsState
 
 #: The most names that follow the machines.
 NAMES_MAX = 20

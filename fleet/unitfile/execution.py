@@ -8,7 +8,7 @@ import signal
 import msgspec
 
 from .native import Native
-from .spec import DIRECTORY_ROOTS, ExecCommand, UnitSpec
+lazy from .spec import DIRECTORY_ROOTS, ExecCommand, UnitSpec
 
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #: The default mode of a unit's directories.

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import msgspec
 
-from .syntax import FALSE, boolean, nearest
+lazy from .syntax import FALSE, boolean, nearest
 
 #: Keys that confine a service, or that set priorities, accounting and logs.
 OPTIONAL = frozenset(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import cache
 
-from .linux import libc
+lazy from .linux import libc
 
 #: The largest buffer that is reused; twice as many bytes may stay with a heap when they are free.
 _BUFFER_BYTES = 6 * 1024 * 1024

@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from fleet.steering.dns import TTL_S
-from fleet.steering.ports import Obstacle, RecordSet
-from fleet.steering.records import Election
+lazy from fleet.steering.ports import Obstacle, RecordSet
+lazy from fleet.steering.records import Election
 
 from ..arguments import Arguments
 from ..verb import TypedVerb, Verb

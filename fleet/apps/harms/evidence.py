@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from .unset_use import UnsetUse
+lazy from .unset_use import UnsetUse
 
 
 class LocalChanges(Struct, frozen=True):
