@@ -5,6 +5,9 @@ import os
 import sys
 import threading
 
+lazy from runners.boot import main as run_boot
+lazy from runners.machine import garbage_collector
+
 from ._packages import prefer_own
 
 
@@ -13,7 +16,8 @@ def argosy() -> None:
     prefer_own()
     status = 1
     atexit.register(lambda: _leave_threads(status))  # the first handler runs last
-    from cli.main import main  # noqa: PLC0415
+    with garbage_collector.importing():
+        from cli.main import main  # noqa: PLC0415
 
     try:
         main()
@@ -34,16 +38,12 @@ def _leave_threads(status: int) -> None:
 def boot() -> None:
     """Run ``argosy-boot``."""
     prefer_own()
-    from runners.boot import main  # noqa: PLC0415
-
-    main()
+    run_boot()
 
 
 def etcd() -> None:
     """Run ``etcd``."""
     prefer_own()
-    from runners.machine import garbage_collector  # noqa: PLC0415
-
     garbage_collector.relax()
     with garbage_collector.importing():
         from cli.etcd import main  # noqa: PLC0415

@@ -3,6 +3,7 @@
 import os
 import sys
 from importlib.machinery import ModuleSpec, PathFinder
+lazy from importlib.util import find_spec
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
@@ -24,8 +25,6 @@ def prefer_own() -> None:
 
 def refuse_shadows() -> None:
     """Raise ``ImportError`` if another module has the name of a package; a library must not replace it."""
-    from importlib.util import find_spec  # noqa: PLC0415
-
     for name in PACKAGES:
         spec = find_spec(name)
         own = os.path.realpath(os.path.join(ROOT, name))

@@ -7,9 +7,10 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from ..records import Record, RolloutPolicy, key_of
 lazy from ..causes import Cause, cause_of_old_message
 lazy from ..ingress.maintenance_page import MaintenancePage
-lazy from ..records import Record, RolloutPolicy, UnitRecord, key_of
+lazy from ..records import UnitRecord
 lazy from ..records.units import Served
 lazy from .invocation import Invocation
 
