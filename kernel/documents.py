@@ -10,7 +10,7 @@ import tomllib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-lazy import tomli_w
+import tomli_w
 lazy import yaml
 
 #: What a document consists of.

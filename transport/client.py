@@ -22,11 +22,11 @@ from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError
 from .frames import FrameReader, frame
 from .handshake import CLIENT, GUEST, MACHINE, Handshake, Hello
+from .race import Reached, race
 from .ssh_tunnel import OPEN_S, SshProcess, Tunnel, could_ask_user
 from .subjects import subject_of
 from .tls import Identity, IdentityError, clear_errors, identity_of, use
 lazy from . import ca
-lazy from .race import Reached, race
 lazy from .silence import limit_unacknowledged, probe_when_idle
 
 #: Longest time that one endpoint has to answer, in seconds.
