@@ -11,11 +11,11 @@ from fleet.version import VERSION
 from runners.machine import garbage_collector
 from transport.client import ClientTimeout, UnreachableError
 
-from .commands.lazy import Loaders, on_demand
 from .output.terminal import protect
 from .session import TIMED_OUT, UNREACHABLE, USAGE, ClientSession, ExpiredContext, die, with_context
 from .usage.durations import Duration
 from .usage.help import Group
+from .usage.loading import Loaders, on_demand
 from .usage.rewriting import rewrite
 lazy from .commands.access import access
 lazy from .commands.actor import actor

@@ -22,6 +22,7 @@ from ..apps.data_checks import data_warnings, incompatible_data_option, require_
 from ..apps.options import ConvertOptions, DeployOptions, PlanOptions
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.help import Group
+from ..usage.loading import Loaders, on_demand
 from . import complete
 from ._app_options import (
     accept_option,
@@ -33,7 +34,6 @@ from ._app_options import (
     pull_option,
 )
 from ._own_application import READS, Effect, ProjectCommand, application_argument, by_options, preview_option
-from .lazy import Loaders, on_demand
 from .options import (
     answers,
     as_json_option,

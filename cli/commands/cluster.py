@@ -21,9 +21,9 @@ from ..output.show import Answer, ColumnsOf, Table
 from ..session import USAGE, ClientSession, die
 from ..usage.durations import Duration
 from ..usage.help import Group
+from ..usage.loading import Loaders, on_demand
 from . import complete
 from ._costs import warn_of_costs
-from .lazy import Loaders, on_demand
 from .machine import machine_remove
 from .options import answers, lists, pass_session
 lazy from .backups.cluster import cluster_backup, cluster_backups

@@ -24,11 +24,11 @@ from ..output import show
 from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..usage.help import Group
+from ..usage.loading import Loaders, on_demand
 from . import complete
 from ._costs import warn_of_costs
 from ._exposure import fetch_advice
 from ._site_outages import warn_of_outages, warn_of_starts
-from .lazy import Loaders, on_demand
 from .options import answers, lists, no_block_option, pass_session, shows
 lazy from .. import retirement
 lazy from ..apps._interruptions import stated

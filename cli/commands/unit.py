@@ -20,9 +20,9 @@ from ..output.show import Answer, Table
 from ..session import FAILED, USAGE, ClientSession, print_json, warn
 from ..units.arguments import as_name, resolve
 from ..usage.help import Group
+from ..usage.loading import Loaders, on_demand
 from . import complete
 from ._site_outages import warn_of_outages, warn_of_starts
-from .lazy import Loaders, on_demand
 from .options import answers, as_json_option, lists, no_block_option, pass_session, shows
 lazy from ..apps._interruptions import stated
 lazy from ..files.shipping import Shipment, ship_files
