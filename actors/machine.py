@@ -370,7 +370,7 @@ class Machine(StoreClient):
             elif not is_down and releasing is not None:
                 releasing.cancel()
                 releasing = None
-            await self.sleep(_ENGINE_DOWN_LOOK_S if is_down else ENGINE_LOOK_S)
+            await self.until_next_poll(_ENGINE_DOWN_LOOK_S if is_down else ENGINE_LOOK_S)
 
     def _release_leaving(self) -> None:
         """Tell the units that must leave this machine not to wait for the engine to confirm their end."""

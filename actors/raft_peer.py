@@ -382,6 +382,8 @@ class RaftPeer(Actor):
                     return
                 self.snapshots.save_if_due()
                 if self.replica.tick_s > self.replica.settings.tick_s:
+                    # The rest that this write cuts short was no pause.
+                    self._last_tick = min(self._last_tick + self.replica.tick_s, self.now())
                     self._pace_ticks()
             for context, index in ready.reads:
                 self.reads.point(context, index)

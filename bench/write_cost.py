@@ -81,6 +81,10 @@ class Host:
     def call_later(self, delay: float, action: Callable[[], None]) -> Pending:
         return self._deadlines.add(self.now + delay, action)
 
+    def align(self, period: float) -> float:
+        """Keep the period."""
+        return period
+
     def spare(self, action: Callable[[], None]) -> None:
         action()
 

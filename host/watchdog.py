@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from actors.replica.state import LONE_TICK_S
 from actors.stand_in.stand_in import HUNG_S, TICK_S, StandIn
 from metrics.sample import Sample
-from runners.machine.turn_meter import IDLE_S, TurnMeter
+from runners.machine.turn_meter import TurnMeter
 from transport.tcp import TcpNet
 
 logger = logging.getLogger("argosy.loop")
@@ -63,7 +63,7 @@ class Watchdog:
                 is_active = self._stand_in.tick()
             self._net.tap = self._see if is_active else None
         may_rest = self._stand_in.is_alone and not is_active
-        self._meter.idle_s = LONE_TICK_S if may_rest else IDLE_S
+        self._meter.set_resting(may_rest)
         if is_active and is_held:
             self._net.attend(TICK_S)
         else:

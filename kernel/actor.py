@@ -222,6 +222,10 @@ class Actor(pykka.Actor):
 
         return Wait(begin)
 
+    def until_next_poll(self, period: float) -> Wait[None]:
+        """Sleep between two runs of a poll. An idle host may end that sooner, to run its polls in one wake-up."""
+        return self.sleep(self.actor_inbox.dispatcher.align(period))
+
     def ask(self, ref: Any, message: Any, timeout: float) -> Wait[Any]:
         """Return an awaitable that sends a request to another actor, and suspends the caller until the reply arrives.
 

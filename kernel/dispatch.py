@@ -35,6 +35,10 @@ CATCH_UP_TIMES: Final = 4
 CATCH_UP_S_MAX: Final = 0.1
 #: Seconds by which a timer of the event loop may be early.
 LOOP_TIMER_S: Final = 0.001
+#: Seconds between the moments at which the polls of a resting dispatcher run together.
+BEAT_S: Final = 0.5
+#: A poll that runs up to so many seconds before a beat belongs to that beat.
+EARLY_S_MAX: Final = 0.005
 #: Cancelled deadlines that are kept in any case.
 DEADLINES_CANCELLED_MIN: Final = 100
 #: Threads one pool may grow to.
@@ -77,6 +81,9 @@ class Dispatcher(Protocol):
 
     def call_later(self, delay: float, action: Callable[[], None]) -> Cancellable:
         """Call after ``delay`` seconds on a thread of this dispatcher."""
+
+    def align(self, period: float) -> float:
+        """Return the delay of a poll's next run. It may be shorter than the period, so that polls share a wake-up."""
 
     def clock(self) -> float:
         """Monotonic seconds."""
@@ -158,6 +165,8 @@ class LoopDispatcher:
         self._turn = Turn()
         self.clock = time.monotonic
         self.turns = 0
+        #: Whether the host is idle, so that waking up costs more than its work. Another thread may change it.
+        self.is_resting = False
         self._longest_run_s = 0.0
         self._longest_run_of = ""
 
@@ -227,6 +236,12 @@ class LoopDispatcher:
 
         self._loop.call_soon_threadsafe(arm)
         return handle
+
+    def align(self, period: float) -> float:
+        """While resting, end a period of whole beats at the last beat within it."""
+        if not self.is_resting or period < BEAT_S or period % BEAT_S:
+            return period
+        return period - (self.clock() + EARLY_S_MAX) % BEAT_S + EARLY_S_MAX
 
     def _set_alarm(self, due: float, delay: float) -> None:
         if self._alarm is not None:
@@ -352,6 +367,10 @@ class PoolDispatcher:
                 self._timer_thread.start()
             self._timer_work.notify()
         return timer
+
+    def align(self, period: float) -> float:
+        """Keep the period."""
+        return period
 
     def _serve_timers(self) -> None:
         while timer := self._next_timer():

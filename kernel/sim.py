@@ -417,6 +417,10 @@ class SimDispatcher:
         """A timer of this incarnation."""
         return self._machine.later(delay, action)
 
+    def align(self, period: float) -> float:
+        """Keep the period."""
+        return period
+
     def spare(self, action: Callable[[], None]) -> None:
         """At once; nothing blocks here."""
         action()

@@ -48,5 +48,6 @@ class Timer:
         if self._period is None:
             self.cancel()
         else:
-            self._handle = self._mailbox.dispatcher.call_later(self._period, self._due)
+            dispatcher = self._mailbox.dispatcher
+            self._handle = dispatcher.call_later(dispatcher.align(self._period), self._due)
         return action()

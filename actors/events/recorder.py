@@ -89,7 +89,7 @@ class EventRecorder(StoreClient):
         written_at = -HEAD_S
         while True:
             self._advance_soon()
-            await self.sleep(RETRY_S if self._problem else WRITE_S)
+            await self.until_next_poll(RETRY_S if self._problem else WRITE_S)
             if self._backlog and (self._backlog.has_events or self.now() - written_at >= HEAD_S):
                 await self._write()
                 written_at = self.now()

@@ -206,7 +206,7 @@ class LeaderActor(StoreClient):
         await self.sleep(self.OBSERVE_S)
         while self.active and self.is_busy:
             await self.observe()
-            await self.sleep(self.OBSERVE_S)
+            await self.until_next_poll(self.OBSERVE_S)
         self._is_observing = False
 
     # -- reading and writing -----------------------------------------------------------------------

@@ -32,8 +32,8 @@ type DiskDone = Callable[[DiskError | None], None]
 #: Seconds of a Raft tick.
 TICK_S: Final = 0.05
 #: The most seconds between two ticks of a peer that is its cluster's only machine. It has nobody to hear from.
-#: It must stay below ``brain.leases.PAUSE_S``, or a rest that a write cuts short would count as a pause.
-LONE_TICK_S: Final = 0.4
+#: A pause of the host within such a rest goes unnoticed, so it must not exceed ``brain.leases.PAUSE_S``.
+LONE_TICK_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from host.config import KEYS, ConfigError, HostConfig, load, parse_metadata
-from runners.machine import garbage_collector
+from runners.machine import garbage_collector, lean_imports
 
 from ..session import FAILED, USAGE, die, warn
 
@@ -34,6 +34,7 @@ def start(path: str | None, **flags: Any) -> None:
     You can also set every option in the configuration file, or as an environment variable: --data-dir is
     ARGOSY_DATA_DIR.
     """
+    lean_imports.drop_annotations()
     with garbage_collector.importing():
         from host.membership import HostError  # noqa: PLC0415
         from host.process import run  # noqa: PLC0415

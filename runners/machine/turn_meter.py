@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from types import FrameType
 
-from kernel.dispatch import LoopDispatcher
+from kernel.dispatch import BEAT_S, LoopDispatcher
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
@@ -53,7 +53,6 @@ class TurnMeter:
         self._longest = deque([0.0], maxlen=PERIODS + 1)
         self._long_turns = Histogram((0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0))
         self._logged_s = 0.0
-        self.idle_s = IDLE_S  # another thread may change it
         self.calls = ""  # where the loop was found during this turn
         self._collection_at = self._collection_s = 0.0
         self._timer = loop.call_later(0, self._ring)
@@ -63,6 +62,10 @@ class TurnMeter:
         """Stop measuring."""
         self._timer.cancel()
         gc.callbacks.remove(self._on_collection)
+
+    def set_resting(self, is_resting: bool) -> None:
+        """Let this meter ring rarely, and together with the actors' polls, or end that.  Any thread may call."""
+        self._dispatcher.is_resting = is_resting
 
     def cpu_s(self) -> float:
         """The CPU time of the loop's thread.  Any thread may call."""
@@ -94,7 +97,7 @@ class TurnMeter:
         if seconds > LONG_S:
             self._long_turns.observe(seconds)
             self._log(seconds, used_s, f"actor {actor}" if run_s > seconds / 2 else "", now)
-        delay = self.idle_s
+        delay = self._dispatcher.align(BEAT_S) if self._dispatcher.is_resting else IDLE_S
         if used_s > BUSY_SHARE * (now - self._rung_at):
             delay = min(IDLE_S, max(BUSY_S, (self.cpu_s() - cpu_s) / OWN_SHARE_MAX))
         self.calls = ""

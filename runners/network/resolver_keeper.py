@@ -28,7 +28,7 @@ from .resolver_handover import Sockets, retire
 
 logger = logging.getLogger("argosy.names")
 
-#: Seconds that a resolver has to start, and for each report to the host process; it sends one every second.
+#: Seconds that a resolver has to start, and for each report to the host process; it sends one at least every 3 s.
 START_S_MAX = 30.0
 SILENCE_S_MAX = 10.0
 #: Seconds before the next attempt: after a resolver has ended, and after an error.

@@ -28,8 +28,9 @@ CONNECTIONS_PER_CLIENT_MAX = 128
 GUARANTEED_CONNECTIONS = 4
 #: Seconds that a TCP connection may take for one query, including the wait for it.
 CONNECTION_S = 10.0
-#: Seconds between two reports of the number of queries.
+#: Seconds between two reports of the number of queries, and after one that had no new queries.
 REPORT_S = 1.0
+IDLE_REPORT_S = 3.0
 
 
 class Server:
@@ -55,10 +56,13 @@ class Server:
             udp.setblocking(False)
             loop.add_reader(udp, self._read, listener, udp)
             servers.append(await asyncio.start_server(partial(self._converse, listener), sock=tcp))
+        pause_s = REPORT_S
         while not host.quit.is_set() and os.fstat(self._directory).st_nlink:
+            before = dict(self._answering.queries)
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(host.quit.wait(), REPORT_S)
+                await asyncio.wait_for(host.quit.wait(), pause_s)
             host.report(Report(queries=self._answering.queries))
+            pause_s = IDLE_REPORT_S if self._answering.queries == before else REPORT_S
 
     def _read(self, listener: Listener, udp: socket.socket) -> None:
         """The hot path: two system calls and two lookups for a cached answer."""

@@ -139,7 +139,7 @@ def test_the_meter_does_not_keep_a_slow_processor_busy(monkeypatch, call_s, is_b
 
     slow = Mock(monotonic=lambda: spend(call_s, call_s)["wall"], clock_gettime=lambda _: spend(call_s, call_s)["cpu"])
     monkeypatch.setattr(turn_meter, "time", slow)
-    with closing(TurnMeter(loop, Mock(take_longest_run=lambda: (0.0, "")))):
+    with closing(TurnMeter(loop, Mock(take_longest_run=lambda: (0.0, ""), is_resting=False))):
         for number in range(10):
             delay, ring = loop.call_later.call_args.args
             spend(delay, delay if is_busy or number < 3 else 0.0)

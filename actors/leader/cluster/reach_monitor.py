@@ -177,7 +177,7 @@ class ReachMonitor(LeaderActor):
             if self.is_mirrored and not self._is_alone():
                 await poll()
                 self.wake()
-            await self.sleep(pause_s)
+            await self.until_next_poll(pause_s)
 
     def _is_alone(self) -> bool:
         """Return whether there is no path to examine, and no finding to withdraw."""
