@@ -13,14 +13,16 @@ import signal
 import socket
 import sys
 import time
+from functools import partial
 
-import dns.rdata
 import uvloop
+from dns import _features as dns_features
+lazy import dns.rdata
 
-from ..machine import descriptors, priority
+from ..machine import descriptors, lean_imports, priority
 from ..shim.child import PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG
 from .protocol import SOCKET_FILE, Settings
-from .server import Server
+lazy from .server import Server
 
 #: The id of its user and group, which Debian reserves and systemd leaves unused.  Units that run as ``nobody``, or with
 #: DynamicUser=, cannot signal it.
@@ -42,8 +44,8 @@ def main() -> None:
     descriptors.raise_limit()
     for udp in sockets[::2]:
         _enlarge_buffer(udp)
-    # without privileges, these modules may be out of reach
-    dns.rdata.load_all_types()  # type: ignore[no-untyped-call]
+    _load_dns()
+    new_server = partial(Server, settings, directory)  # This imports it: without privileges, it may be out of reach.
     priority.reset()  # that of the host process: any container can keep the resolver busy
     libc = ctypes.CDLL(None)
     libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
@@ -62,10 +64,17 @@ def main() -> None:
         guard = os.getpid()
         if not (child := os.fork()):
             libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # the host process then replaces both
-            os._exit(_serve(Server(settings, directory), control, sockets) if os.getppid() == guard else 1)
+            os._exit(_serve(new_server(), control, sockets) if os.getppid() == guard else 1)
         if os.waitpid(child, 0)[1] == 0:
             return
         time.sleep(max(began + RESTART_S - time.monotonic(), 0.0))
+
+
+def _load_dns() -> None:
+    """Import all of dnspython that a query can need. Names arrive encoded, so its 3 MiB for Unicode are left out."""
+    lean_imports.drop_annotations()
+    dns_features.force("idna", False)
+    dns.rdata.load_all_types()  # type: ignore[no-untyped-call]
 
 
 def _enlarge_buffer(udp: socket.socket) -> None:
