@@ -113,7 +113,7 @@ def _rows(now: _Use, before: _Use, docker: _Use, peer: str) -> list[Row]:
             f"{work}: CPU time",
             f"{now.cpu_percent:.2f} % of a core",
             f"Docker alone {docker.cpu_percent:.2f} %; {peer} {before.cpu_percent:.2f} %",
-            f"{now.cpu_percent / docker.cpu_percent:.2f}x Docker; {peer} {before.cpu_percent / docker.cpu_percent:.2f}x",
+            f"{now.cpu_percent / docker.cpu_percent:.2f}x; before {before.cpu_percent / docker.cpu_percent:.2f}x",
             "<= 1x Docker",
             now.cpu_percent <= docker.cpu_percent,
         ),

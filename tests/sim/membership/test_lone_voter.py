@@ -40,7 +40,7 @@ def test_an_idle_server_wakes_up_rarely_however_many_units_it_has(monkeypatch):
         world.run(90)
         counted = wake_ups(world, monkeypatch)
         assert len(stage.running()) == 20
-        assert counted["raft"] < 4
+        assert counted["raft"] < 3
         assert counted["units"] < 1
         assert counted["lock-manager"] == 0
         assert counted["events"] < 1.1
@@ -74,3 +74,16 @@ def test_leases_and_keys_expire_within_one_ordinary_tick(ttl_ms):
             assert exists()
             world.run(0.1 + TICK_S + 0.02)
             assert not exists()
+
+
+def test_a_rest_that_a_write_cuts_short_extends_no_lease():
+    with World(1, Faults()) as world:
+        raft = Stage(world, 1, size=1).fleet.machines[0].host.raft
+        world.run(5)
+        raft.tell(Propose(commands.lease_grant(77, 20_000)))
+        began = world.now
+        for step in range(20):  # The writes fall on all parts of a rest.
+            world.run(0.56 + step * 0.005)
+            raft.tell(Propose(commands.v2_set("/key", b"x", 0, False)))
+        assert world.run_until(lambda: 77 not in raft.view.store.leases, 30.0)
+        assert world.now - began < 20.0 + 2 * TICK_S
