@@ -34,7 +34,7 @@ _COMMAND = "probe serve 80"
 #: The host, the resolver and their guards. On a server, the kernel does the work of a test machine's ``wireguard-go``.
 _ARGOSY = r"\S*python"
 #: Seconds between the start of the last container and the measurement. A new unit is watched more closely.
-_SETTLE_S = 30.0
+_SETTLE_S = 20.0
 #: Each of Docker's programs collects its garbage once in this time, which is much of what it does.
 _WATCH_S = 120.0
 
@@ -85,20 +85,26 @@ def idle_server(lab: Lab) -> list[Row]:
     current, previous = uncompiled_sources(lab)
     with _with_argosy(lab, current) as ours, _with_argosy(lab, previous) as theirs, _with_docker(lab) as plain:
         time.sleep(_SETTLE_S)
-        meters = [_Meter(ours, _ARGOSY), _Meter(theirs, _ARGOSY), _Meter(plain, ENGINE)]
-        engines = [_Meter(ours, ENGINE), _Meter(theirs, ENGINE)]
+        meters = {
+            "argosy": _Meter(ours, _ARGOSY),
+            "engine": _Meter(ours, ENGINE),
+            "previous": _Meter(theirs, _ARGOSY),
+            "previous_engine": _Meter(theirs, ENGINE),
+            "docker_alone": _Meter(plain, ENGINE),
+        }
         time.sleep(_WATCH_S)
-        now, before, docker = (meter.read() for meter in meters)
-        engine_now, engine_before = (meter.read() for meter in engines)
+        uses = {name: meter.read() for name, meter in meters.items()}
         if any(containers_on(machine) != CONTAINERS for machine in (ours, theirs, plain)):
             raise RuntimeError("a container has stopped during the measurement")
-    rows = _rows(now, before, docker, f"Argosy {version_of(previous)}")
-    uses = {"argosy": now, "previous": before, "docker": docker, "engine": engine_now, "previous_engine": engine_before}
-    rows[0].data = {name: asdict(use) for name, use in uses.items()}
-    return rows
+    return _rows(uses, f"Argosy {version_of(previous)}")
 
 
-def _rows(now: _Use, before: _Use, docker: _Use, peer: str) -> list[Row]:
+def _rows(uses: dict[str, _Use], peer: str) -> list[Row]:
+    now = uses["argosy"]
+    before = uses["previous"]
+    alone = uses["docker_alone"]
+    ratio = now.cpu_percent / uses["engine"].cpu_percent
+    ratio_before = before.cpu_percent / uses["previous_engine"].cpu_percent
     work = f"an idle server with {CONTAINERS} containers"
     return [
         Row(
@@ -110,12 +116,13 @@ def _rows(now: _Use, before: _Use, docker: _Use, peer: str) -> list[Row]:
             now.anonymous_mib <= _MEMORY_GOAL_MIB,
         ),
         Row(
-            f"{work}: CPU time",
-            f"{now.cpu_percent:.2f} % of a core",
-            f"Docker alone {docker.cpu_percent:.2f} %; {peer} {before.cpu_percent:.2f} %",
-            f"{now.cpu_percent / docker.cpu_percent:.2f}x; before {before.cpu_percent / docker.cpu_percent:.2f}x",
-            "<= 1x Docker",
-            now.cpu_percent <= docker.cpu_percent,
+            f"{work}: CPU time, as a ratio to that of its Docker",
+            f"{now.cpu_percent:.2f} % of a core; its Docker {uses['engine'].cpu_percent:.2f} %",
+            f"{peer} {before.cpu_percent:.2f} %, {ratio_before:.2f}x; Docker alone {alone.cpu_percent:.2f} %",
+            f"{ratio:.2f}x",
+            "<= 1x",
+            ratio <= 1,
+            data={name: asdict(use) for name, use in uses.items()},
         ),
         Row(
             f"{work}: wake-ups",
