@@ -81,6 +81,8 @@ from .deploy import code, crowded, everyday, imports, pushes, releases, single
 from .deploy.daily import failover as daily_failover
 from .deploy.daily import rows as daily
 from .deploy.daily import whole_site
+from .everyday import costs as everyday_costs
+from .everyday import simulated, waits
 from .held import rows as held
 from .lab import BRIEF, FULL, QUICK, Effort, Lab, MissingError
 from .storage import (
@@ -130,13 +132,18 @@ WORKS: dict[str, Work] = {
     "deploy-code": code.one_line,
     "deploy-first": releases.first,
     "deploy-update": releases.update,
-    "deploy-unchanged": releases.unchanged,
     "deploy-single": single.single,
     "deploy-crowded": crowded.crowded,
     "deploy-push": pushes.push,
     "deploy-everyday": everyday.everyday,
     "deploy-import-large": imports.large_files,
     "deploy-import-many": imports.many_files,
+    "everyday-simulated-chain": simulated.chain,
+    "everyday-simulated-restart": simulated.restart,
+    "everyday-commands": everyday_costs.commands,
+    "everyday-chain": waits.chain,
+    "everyday-restart": waits.restart,
+    "everyday-builds": waits.builds,
     "kubernetes-create": kubernetes.creating,
     "kubernetes-list": kubernetes.listing,
     "kubernetes-failover": kubernetes.failover,
@@ -372,7 +379,7 @@ def main() -> int:
             known = facts.gather(lab.folder, _length(arguments))
             for name, work in works.items():
                 signal.alarm(_LIMIT_S[arguments.quick] + _HOLLOW_S * len(arguments.hollow))
-                if not name.startswith(("traffic", "deploy", "kubernetes", "storage")):
+                if not name.startswith(("traffic", "deploy", "everyday", "kubernetes", "storage")):
                     lab.unshare()
                 fresh = _measure(name, work, lab) + turns.check(name, lab.running) + defects.check(name)
                 rows += fresh

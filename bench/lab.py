@@ -87,6 +87,7 @@ class Effort:
     leader_losses: int = 500  # silent ones, in the simulator
     cut_s: float = 180.0  # of each link between two members of the storage
     idle_containers: tuple[int, ...] = (10, 50)  # on a lone server
+    services: tuple[int, ...] = (3, 30)  # of the projects for everyday commands
 
 
 _TRAFFIC, _LITTLE_TRAFFIC = Traffic(100, 10, 2_000, 20, 5_000), Traffic(3, 2, 100, 5, 50)
@@ -101,6 +102,7 @@ QUICK = Effort(
     leader_kills=5, absences_s=(15.0,), updated_fleet=(100, 10_000), faults=range(4),
     compose_fleet=(10, 300, 5), cores_compose=(100, 1_000, 5), cores_plain=(100, 10_000), replicas=100,
     ingresses=30, cores_day=(12, 60, 12), releases=(2, 1, 1), edits=1, leader_losses=20, cut_s=30.0,
+    services=(3,),
 )  # fmt: skip
 #: With these counts, the rows of ``--expect`` take about half an hour.
 BRIEF = replace(FULL, load_s=2.0, heavy_s=3.0, few=3, releases=(3, 0, 0), idle_containers=(10,))
@@ -188,9 +190,9 @@ class Lab:
             raise wrk.WrkError("the keys could not be put within 12 s")
 
 
-def in_turns[T](rounds: int, names: Iterable[str], measure: Callable[[str], T]) -> dict[str, list[T]]:
+def in_turns[Name, T](rounds: int, names: Iterable[Name], measure: Callable[[Name], T]) -> dict[Name, list[T]]:
     """Measure each in turn, so many rounds; every other round begins with the last one."""
-    out: dict[str, list[T]] = {name: [] for name in names}
+    out: dict[Name, list[T]] = {name: [] for name in names}
     for turn in range(rounds):
         for name in out if turn % 2 == 0 else reversed(out):
             out[name].append(measure(name))

@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import json
-import os
-import resource
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from unittest.mock import patch
 
-from tests import docker_compose
 from tests.previous import version_of
 from tests.real.network import images
 from tests.real.network.site import Site
 
 from .footprint import CONTAINERS, SETTLE_S
 from .lab import Lab, median
-from .sources import uncompiled_sources
+from .programs import children_cpu_s
+from .sources import programs_from, uncompiled_sources
 from .table import Row
 from .traffic.sites import HOST, with_ingress
 from .usage import cpu_s
@@ -44,10 +41,10 @@ class _Subject:
         folder = self.site.folder / name
         folder.mkdir(exist_ok=True)
         (folder / "compose.yaml").write_text(json.dumps({"services": services}))
-        with _programs_from(self.source):
-            before = _children_cpu_s()
+        with programs_from(self.source):
+            before = children_cpu_s()
             self.site.ok("--timeout", "280", "app", "deploy", str(folder))
-            return _children_cpu_s() - before
+            return children_cpu_s() - before
 
     def fill_a_follower(self) -> Path:
         """Start containers with health checks on one follower, and return its host's directory in ``/proc``."""
@@ -99,19 +96,7 @@ def _server() -> dict[str, object]:
     return {"image": images.MUSL, "command": "probe serve 80", "restart": "always"}
 
 
-def _children_cpu_s() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
-@contextmanager
-def _programs_from(source: Path) -> Iterator[None]:
-    search_path = f"{docker_compose.program().parent}:{os.environ['PATH']}"
-    with patch.dict(os.environ, PYTHONPATH=str(source), PATH=search_path):
-        yield
-
-
 @contextmanager
 def _running(lab: Lab, source: Path) -> Iterator[_Subject]:
-    with _programs_from(source), with_ingress(lab) as site:
+    with programs_from(source), with_ingress(lab) as site:
         yield _Subject(site, source)

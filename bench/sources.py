@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import compileall
+import os
 import shutil
 import subprocess
 import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import patch
 
+from tests import docker_compose
 from tests.previous import earlier_python, install_previous, made_once, unpack_previous
 
 from .lab import Lab
@@ -26,6 +31,14 @@ def uncompiled_sources(lab: Lab) -> tuple[Path, Path]:
         compileall.compile_dir(current, quiet=1)
         install_previous(previous)
     return current, previous
+
+
+@contextmanager
+def programs_from(source: Path) -> Iterator[None]:
+    """Meanwhile, hosts and commands start from this source tree, and find Compose."""
+    search_path = f"{docker_compose.program().parent}:{os.environ['PATH']}"
+    with patch.dict(os.environ, PYTHONPATH=str(source), PATH=search_path):
+        yield
 
 
 def compiled_release(commit: str) -> Path:

@@ -1,12 +1,9 @@
-"""The time of a first deployment, of an update under load, and of a deployment that changes nothing."""
+"""The time of a first deployment, and of an update under load."""
 
 from __future__ import annotations
 
-import subprocess
 import time
-from contextlib import ExitStack
 from dataclasses import dataclass, field
-from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -15,16 +12,14 @@ from tests.real.network import clients, images
 
 from ..lab import Lab, in_turns, median
 from ..table import Row
-from .systems import ENDED, LABEL, Systems, both_systems
+from .systems import LABEL, Systems, both_systems
 
-FIRST_GOAL, UPDATE_GOAL, UNCHANGED_GOAL_S = 1 / 3, 1 / 2, 1.0
+FIRST_GOAL, UPDATE_GOAL = 1 / 3, 1 / 2
 #: The services of the application, and what each needs.
 NEEDS = {"db": (), "cache": (), "api": ("db", "cache"), "worker": ("db", "cache"), "web": ("api",)}
 INSTANCES, CLIENTS = 6, 4
 #: Seconds between health checks, and for which a new instance is monitored; the latter is Swarm's default.
 HEALTH_S, MONITOR_S = 1, 5
-#: Seconds after a deployment in which a restart would show.
-QUIET_S = 3.0
 #: Each request takes so long in the server, so that some are open whenever an instance stops.
 _PATH = "/sleep/20"
 
@@ -130,39 +125,3 @@ def _update_under_load(systems: Systems, name: str, client: Path) -> Taken:
         seconds = time.time() - begun
     systems.await_healthy(begun, INSTANCES)
     return Taken(seconds, systems.timeline(begun), load.failures, len(load.answers) + len(load.failures))
-
-
-def unchanged(lab: Lab) -> list[Row]:
-    """The command's time for a file that is deployed already, and the containers that it starts or stops."""
-    systems = lab.shared(both_systems)
-    systems.write(_five_services(waits=True))
-    parse = partial(
-        subprocess.run, [systems.compose, "--file", systems.file, "config"], capture_output=True, check=True
-    )
-    commands = {"parsing": parse} | {name: system.deploy for name, system in systems.by_name.items()}
-
-    def measure(name: str) -> float:
-        begun = time.monotonic()
-        commands[name]()
-        return time.monotonic() - begun
-
-    with ExitStack() as stack:
-        ours = stack.enter_context(systems.deployed("argosy", len(NEEDS)))
-        stack.enter_context(systems.deployed("swarm", len(NEEDS)))
-        begun = time.time()
-        seconds = in_turns(lab.effort.rounds, commands, measure)
-        time.sleep(QUIET_S)
-        ended = {event.container for event in systems.since(begun, ENDED)}
-    restarts = sum(event.container in ended for event in ours.values())
-    whole, parsing, theirs = (median(seconds[name]) for name in ("argosy", "parsing", "swarm"))
-    return [
-        Row(
-            "deployment of five unchanged services",
-            f"{whole - parsing:.2f} s after parsing, {whole:.2f} s in all, {restarts} restarts",
-            f"Docker Swarm {theirs:.2f} s in all, {len(ended) - restarts} restarts",
-            f"{whole / theirs:.2f}x",
-            f"< {UNCHANGED_GOAL_S:g} s after parsing, no restart",
-            whole - parsing < UNCHANGED_GOAL_S and not restarts,
-            data={"seconds": seconds},
-        )
-    ]

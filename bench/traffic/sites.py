@@ -42,6 +42,19 @@ def with_ingress(lab: Lab) -> Iterator[Site]:
         yield made
 
 
+@contextmanager
+def server_and_workstation(lab: Lab, agents: int = 0) -> Iterator[Site]:
+    """A voter with an ingress, and a client with an engine."""
+    if missing := site.missing():
+        raise MissingError(missing)
+    lab.say("starting the servers and a workstation")
+    with site.running_site(Path(tempfile.mkdtemp(dir=lab.folder)), 1, agents) as made:
+        made.ok("network", "enable", "--mode", "routes")
+        made.ok("ingress", "enable")
+        made.client.start_engine()
+        yield made
+
+
 def web_file(text: str, more: str = "") -> str:
     """A container that serves :data:`HOST`, and exits at once on SIGTERM; ``more`` continues [X-Argosy]."""
     return f"""\

@@ -5,24 +5,19 @@ from __future__ import annotations
 import json
 import os
 import resource
-import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict
-from pathlib import Path
 
-import pytest
-
-from tests import docker_compose
 from tests.image_archives import write_archive
-from tests.real.network import site as sites
 from tests.real.network.site import Site
 
-from ...lab import Lab, MissingError, in_turns, median
+from ...lab import Lab, in_turns, median
 from ...table import Row
-from ...traffic.long_link import long_link
+from ...traffic.long_link import routed_over_long_link
+from ...traffic.sites import server_and_workstation
 from ...usage import cpu_s
 from . import images
 from .deployments import RELEASE_S_MAX, Argosy, Compose, Deployment, Swarm
@@ -49,17 +44,7 @@ _KINDS = {
 @contextmanager
 def with_workstation(lab: Lab, agents: int = 0) -> Iterator[Site]:
     """A voter with an ingress, and a client with an engine.  Both have the base images."""
-    if missing := sites.missing():
-        raise MissingError(missing)
-    try:
-        docker_compose.program()
-    except pytest.skip.Exception as error:
-        raise MissingError(str(error)) from None
-    lab.say("starting the servers and a workstation")
-    with sites.running_site(Path(tempfile.mkdtemp(dir=lab.folder)), 1, agents) as site:
-        site.ok("network", "enable", "--mode", "routes")
-        site.ok("ingress", "enable")
-        site.client.start_engine()
+    with server_and_workstation(lab, agents) as site:
         images.load(site.client, images.LARGE, images.SMALL, images.POSTGRES)
         lab.say("pushing the base images")
         for image in (images.LARGE, images.POSTGRES):
@@ -167,10 +152,9 @@ def volume(lab: Lab) -> list[Row]:
 @contextmanager
 def _far_away(site: Site) -> Iterator[None]:
     """All traffic between the workstation and the server takes a long and narrow link."""
-    with long_link(site.client, site[1], ROUND_TRIP_S):
+    with routed_over_long_link(site.client, site[1], ROUND_TRIP_S):
         for machine in (site.client, site[1]):
             machine.ok(*f"tc qdisc add dev far root tbf rate {BITS_PER_S}bit burst 32k latency 100ms".split())
-        site.client.ok("ip", "route", "add", site[1].address, "dev", "far")
         yield
 
 

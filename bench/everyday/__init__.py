@@ -1,0 +1,1 @@
+"""What everyday commands cost a user, beside Docker Compose and the previous release."""

@@ -1,0 +1,75 @@
+"""The Compose projects that the everyday commands work on."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from tests.real.network.images import MUSL
+
+#: Seconds that the build of a slow image takes.
+BUILD_S = 5
+#: Every project has this service, which needs no other.
+BASE = "store"
+
+type Service = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Project:
+    """Services that all change with the project's edition."""
+
+    name: str
+    services: dict[str, Service]
+    #: The service that visitors reach. Their requests pass through all that it depends on.
+    front: str = ""
+    #: The last line of the Dockerfile.
+    build_step: str = ""
+
+    def services_of(self, edition: int) -> dict[str, Service]:
+        """Return the services with the variable that they share."""
+        return {name: keys | {"environment": {"EDITION": str(edition)}} for name, keys in self.services.items()}
+
+    def dockerfile(self, edition: int) -> str:
+        """Return a Dockerfile whose last step is not cached for a new edition or another service."""
+        return f"FROM {MUSL}\nARG SERVICE\nENV BUILT={self.name}-{edition}-$SERVICE\n{self.build_step}\n"
+
+
+def _server() -> Service:
+    return {"image": MUSL, "restart": "always", "command": ["probe", "serve", "80"]}
+
+
+def _proxy(upstream: str, condition: str = "service_started") -> Service:
+    script = f"echo P:/:http://{upstream}/ > /tmp/httpd.conf; exec httpd -f -c /tmp/httpd.conf"
+    keys = {"command": ["sh", "-c", script], "init": True, "depends_on": {upstream: {"condition": condition}}}
+    return _server() | keys
+
+
+def _built(name: str, service: Service) -> Service:
+    keys = {key: value for key, value in service.items() if key != "image"}
+    return keys | {"build": {"context": ".", "args": {"SERVICE": name}}}
+
+
+def chain() -> Project:
+    """Return four services without health checks, each of which depends on the one before."""
+    services = {BASE: _server(), "api": _proxy(BASE), "web": _proxy("api"), "proxy": _proxy("web")}
+    return Project("chain", services, front="proxy")
+
+
+def shop(size: int) -> Project:
+    """Return a store with a health check, and a site and workers that wait for it."""
+    store = _server() | {"healthcheck": {"test": ["CMD", "true"], "interval": "5s"}}
+    workers = {f"worker{number}": _proxy(BASE, "service_healthy") for number in range(size - 2)}
+    return Project(f"shop{size}", {BASE: store, "site": _proxy(BASE, "service_healthy"), **workers}, front="site")
+
+
+def shop_with_build(size: int) -> Project:
+    """Return the same, with a site whose image is built."""
+    plain = shop(size)
+    return Project(plain.name, plain.services | {"site": _built("site", plain.services["site"])}, plain.front)
+
+
+def slow_images(count: int) -> Project:
+    """Return independent services whose builds mostly wait."""
+    services = {f"image{number}": _built(f"image{number}", _server()) for number in range(count)}
+    return Project("images", services, build_step=f"RUN sleep {BUILD_S}")
