@@ -11,6 +11,17 @@ from tests.real.network.images import MUSL
 BUILD_S = 5
 #: Every project has this service, which needs no other.
 BASE = "store"
+#: A web server that asks its upstream for each request, and fails if that does.
+_PROXY = """\
+mkdir -p /www/cgi-bin
+cat > /www/cgi-bin/index.cgi <<END
+#!/bin/sh
+probe get {upstream} 80 > /dev/null || printf 'Status: 502 Bad Gateway\\r\\n'
+printf 'Content-Length: 2\\r\\n\\r\\nok'
+END
+chmod +x /www/cgi-bin/index.cgi
+exec httpd -f -h /www
+"""
 
 type Service = dict[str, Any]
 
@@ -40,7 +51,7 @@ def _server() -> Service:
 
 
 def _proxy(upstream: str, condition: str = "service_started") -> Service:
-    script = f"echo P:/:http://{upstream}/ > /tmp/httpd.conf; exec httpd -f -c /tmp/httpd.conf"
+    script = _PROXY.format(upstream=upstream)
     keys = {"command": ["sh", "-c", script], "init": True, "depends_on": {upstream: {"condition": condition}}}
     return _server() | keys
 
