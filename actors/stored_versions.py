@@ -123,12 +123,14 @@ def begin(
     gate: Gate = NO_GATE,
     is_undo: bool = False,
     keeps_previous: bool = False,
+    is_return: bool = False,
 ) -> PlannedChange[Begun]:
     """Bring a unit, or the instances of a template, to a new file; by a rollout if any of them is started.
 
     ``of_release``: the machines have the image, and instances with a health check are monitored side by side.
     ``is_undo``: it is the file that a failed release returns to.
     ``keeps_previous``: each target overlaps with its previous run, so a template needs no surge instances.
+    ``is_return``: it is the file of a release that has been live, and the next target follows when one is ready.
     """
     if unit not in stored.units:
         raise Missing(f"unknown unit {unit}; submit its file first")
@@ -160,6 +162,8 @@ def begin(
         record = replace(record, surge=0, keeps_previous=keeps_previous)
     if of_release:
         record = replace(record, fetch=False, overlaps=spec.is_checked, is_undo=is_undo, again=is_undo)
+    if is_return and (spec.is_checked or spec.container is not None or kind is RolloutKind.UNIT):
+        record = replace(record, is_return=True)  # Nothing shows that one of several unchecked processes serves.
     over = _surge_left(stored, unit, active) - set(surge_names(unit, record))
     guards, kept = _new_version(stored, unit, content, now)
     steps = [commands.put(key_of(ROLLOUTS, unit), record.dump()), kept]

@@ -65,6 +65,7 @@ RESUMES_WAITS = Feature("0.12.0", Scope.VOTERS, "waiting on another host for a s
 ESCAPES_KEYS = Feature("0.12.0", Scope.VOTERS, "'kv del --escaped'")
 CHECKS_SEEN = Feature("0.12.0", Scope.VOTERS, "the hosts' own check of what a confirmation has shown")
 ORDERS_RESTARTS = Feature("0.12.0", Scope.VOTERS, "'app restart' in the order of a release")
+MONITORS_LIVE = Feature("0.12.0", Scope.VOTERS, "a rollback that is live before its monitor time has passed")
 
 #: The table above; ``docs/reference/features.md`` is generated from it.
 FEATURES = tuple(value for value in list(globals().values()) if isinstance(value, Feature))

@@ -37,6 +37,7 @@ class Excuses:
         self.opening_times = opening_times(record, new, seen, now)
         self._deployment = record.deployment
         self._changes = record.releases[-1].changes
+        self._is_rollback = bool(record.releases[-1].restores)
         self._parts = new.parts
         self._seen = seen
         self._held = held
@@ -50,6 +51,19 @@ class Excuses:
         late = (other for other in self._independent_of(name) if other in self.opening_times)
         opened = (self.opening_times[other] for other in late if may_be_needed(other, name, self._parts))
         return max(self.migrations.quiet_since(unit), calm_since(changed, 0.0), *opened)
+
+    def tried_until(self, name: str) -> float:
+        """Return when the unchecked dependencies have had their monitor time to boot, if a part did not await that."""
+        deployment = self._deployment
+        firsts = deployment.waits.get(name, ()) if self._is_rollback else deployment.overlaps.get(name, ())
+        times = (
+            run.state.since + self._parts[first].policy.monitor
+            for first in firsts
+            if first in deployment.replaces
+            for run in self._seen[first].runs.values()
+            if run.state.well and not run.is_checked
+        )
+        return max(times, default=0.0)
 
     def possible_causes(self, name: str, among: Collection[str] | None = None) -> Iterator[Target]:
         """Yield the units that a part may be unable to start without. Its clients and workers are not among them."""

@@ -1,8 +1,11 @@
-"""The line of a plan that says in which order a service is replaced, what that costs, and what changes it.  Pure."""
+"""The lines of a plan that say in which order services are replaced, what that costs, and what changes it.  Pure."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from ..unitfile.spec import UnitSpec
+from ..wording import first_of
 from ._start_first import START_FIRST, STOP_FIRST, written_paths
 
 _SUITS = "suits uploads, but never a database, an index or program code"
@@ -30,3 +33,16 @@ def about_stopping_first(service: str, spec: UnitSpec, why: str, may_overlap: bo
     if is_compose and not spec.routes:
         note += ". If its clients work without it, name it in their x-argosy.serves_without"
     return note
+
+
+def about_monitoring_in_turn(services: Sequence[str], why: str) -> str:
+    """Return the note for the services that are not updated while their dependencies are being monitored."""
+    subject = f"{services[0]} waits" if len(services) == 1 else f"{first_of(services, 5)} wait"
+    return f"note: {subject} for the monitor time of each dependency, because {why}"
+
+
+def about_ending_early(monitor_s: float, live: int) -> str:
+    """Return the note for a rollback that goes live before its monitor time has passed."""
+    return (
+        f"note: a service that fails in its first {monitor_s:g} s brings release {live} back, even after this command"
+    )

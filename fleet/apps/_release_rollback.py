@@ -54,7 +54,8 @@ class RollbackTurn(Turn):
                 continue  # A running job, such as a migration, is not interrupted.
             if awaits_migration and not self._has_failed_alone(seen):
                 continue  # The migration may need it, and its old version must not meet half of the new schema.
-            is_due = name not in awaited or seen.active is not None or not all(map(seen.is_up, seen.runs))
+            is_changing = seen.active is not None and not (part is not None and seen.is_only_monitored(part))
+            is_due = name not in awaited or is_changing or not all(map(seen.is_up, seen.runs))
             if is_due and self._acquire_storage(name):
                 self._note_cut_start(name, seen)
                 self._note_job(name)

@@ -14,7 +14,8 @@ from .records import AppRecord, Deployment, Phase, Stage
 #: The phases that may follow each phase. None means that no deployment is in progress. The leader's steps make these
 #: changes, except that a command begins ``FETCHING`` and ``REMOVING``, and may cause ``RETURNING``.
 PHASE_TRANSITIONS: dict[Phase | None, tuple[Phase | None, ...]] = {
-    None: (Phase.FETCHING, Phase.REMOVING),
+    # A rollback that is live already may still fail its monitoring.
+    None: (Phase.FETCHING, Phase.RETURNING, Phase.REMOVING),
     # A release that starts nothing is live at once. One that has restored only some volumes ends without a rollback.
     Phase.FETCHING: (Phase.ROLLING, Phase.PRUNING, Phase.RETURNING, None, Phase.REMOVING),
     Phase.ROLLING: (Phase.PRUNING, Phase.RETURNING, Phase.REMOVING),
@@ -111,6 +112,8 @@ def forbidden_transition(before: AppRecord, after: AppRecord) -> str:
     is_next_release = after.releases[-1].number != before.releases[-1].number
     if (new_phase is not old_phase or is_next_release) and new_phase not in PHASE_TRANSITIONS[old_phase]:
         return f"the phase {new_phase} must not follow {old_phase}"
+    if old is None and new_phase is Phase.RETURNING and before.monitoring is None:
+        return "the phase returning must not follow None, unless the release is still monitored"
     begins = is_next_release or (bool(after.releases[-1].retried) and not before.releases[-1].retried)
     if begins != (new_phase is Phase.FETCHING and old_phase is not Phase.FETCHING):
         return "a release must enter the phase fetching exactly once for each try, when that begins"
@@ -122,9 +125,10 @@ def forbidden_transition(before: AppRecord, after: AppRecord) -> str:
         if now is not was and now not in STAGE_TRANSITIONS[new.phase].get(was, ()):
             return f"the stage {now} of {name} must not follow {was} in the phase {new.phase}"
         if new.phase is Phase.ROLLING and was in _WAITING and now not in _WAITING:
-            # A part that was stopped early does not wait for the end of a rollout.
-            running = (*_RUNNING, Stage.ROLLING) if name in after.releases[-1].hung else _RUNNING
             for first in new.waits.get(name, ()):
+                # A part that was stopped early does not wait for the end of a rollout either.
+                overlaps = first in new.overlaps.get(name, ()) or name in after.releases[-1].hung
+                running = (*_RUNNING, Stage.ROLLING) if overlaps else _RUNNING
                 if _stage(old, first) not in running and _stage(new, first) not in running:
                     return f"{name} must not begin before {first} has started"
     return ""

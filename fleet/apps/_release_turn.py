@@ -79,6 +79,10 @@ class Facts:
     awaited: Callable[[str], Instance | None] = lambda service: None
     #: The units for which visitors wait.
     held: Collection[str] = ()
+    #: Those of them whose visitors may not have been answered yet.
+    pausing: Collection[str] = ()
+    #: Whether a volume of the application is being restored. It is known only while a live release is monitored.
+    is_restoring: bool = False
     #: How the application's visitors are faring.
     visits: Visits = field(default_factory=Visits)
     #: Whether the application has a service that backs it up.
@@ -156,8 +160,13 @@ class Turn:
         return self._progress[name].stage if name in self._progress else None
 
     def _awaits_replaced_runs(self) -> bool:
-        """Return whether a run that the deployment has replaced may still be at work, and so may need other parts."""
-        return any(seen.is_replacing for name, seen in self._facts.seen.items() if name in self._progress)
+        """Return whether a run that the deployment has replaced may still be at work, and so may need other parts.
+
+        A rollback that ends early leaves the runs behind that are kept until their successors have passed their trials.
+        """
+        leaves_trials = self._deployment.ends_early and self._deployment.phase is Phase.ROLLING
+        states = (run.state for name in self._progress for run in self._facts.seen[name].runs.values())
+        return any(state.is_replacing and not (leaves_trials and state.is_on_trial) for state in states)
 
     def _add_edits(self, edits: Sequence[Edit]) -> bool:
         """Add as many of the edits as fit into this step, and return whether all of them did."""

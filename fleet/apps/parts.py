@@ -15,7 +15,7 @@ from .._graph import reachable
 from ..deploy.health import Run
 from ..deploy.migrations import Migrations
 from ..files.layout import synced_versions
-from ..records import RolloutRecord
+from ..records import RolloutKind, RolloutPhase, RolloutRecord
 from ..scheduling.dependencies import Graph, started_after
 from ..unitfile import names, parser, syntax
 from ..unitfile._relations import START_ORDER, START_REQUIRES
@@ -59,6 +59,14 @@ class Seen:
     def is_replacing(self) -> bool:
         """Whether a unit has started first, and the run that it replaces has yet to end."""
         return any(run.state.is_replacing for run in self.runs.values())
+
+    def is_only_monitored(self, part: Part) -> bool:
+        """Return whether a rollout has brought all units to the file of ``part``, and none has shown a fault since."""
+        active = self.active
+        if active is None or active.phase is not RolloutPhase.ROLLING or active.kind is RolloutKind.GLOBAL:
+            return False
+        states = (run.state for run in self.runs.values())
+        return not active.failed and all(one.version == part.hash and one.well and not one.restarts for one in states)
 
     def differs(self, part: Part) -> bool:
         """Return whether the stored unit, template or any instance has a different unit file than ``part``."""

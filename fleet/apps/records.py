@@ -392,6 +392,20 @@ class Deployment(Record, frozen=True, omit_defaults=True):
     backup: PendingBackup | None = None
     #: The backups that the application had before it was removed. They are set up again when the release goes live.
     resumes: BackupSchedule | None = None
+    #: For a part, those of its ``waits`` whose monitor time it need not await.  Hosts before 0.12.0 drop it.
+    overlaps: dict[str, tuple[str, ...]] = {}
+    #: It is a rollback that goes live when its services are ready; see ``live_monitoring.py``.
+    ends_early: bool = False
+
+
+class Monitoring(Record, frozen=True):
+    """What is needed to undo the newest release, while that is live and has yet to pass its monitor time."""
+
+    #: The release that was live before.
+    former: int
+    deployment: Deployment
+    #: When it went live.
+    since: float
 
 
 class Checkout(Record, frozen=True, omit_defaults=True):
@@ -449,6 +463,7 @@ class AppRecord(Record, frozen=True, omit_defaults=True):
     starts_first: bool | None = None
     #: The setup jobs that have failed when this clone was made, and so may need what its seal shuts out.
     sealed_out: tuple[str, ...] = ()
+    monitoring: Monitoring | None = None
 
     @property
     def kept(self) -> set[int]:

@@ -44,6 +44,7 @@ from . import (
     _server_errors,
     _way_forward,
     failed_images,
+    live_monitoring,
     maintenance,
     readiness,
     replicas,
@@ -53,9 +54,9 @@ from ._blockage import Blockage
 from ._release_preparation import PreparationTurn
 from ._release_turn import Facts, ReleaseFailure, Step
 from ._repairs import Repair
-from .parts import Seen, dependents_first
+from .parts import Seen, dependents_first, is_starting_at_work
 from .records import SITE_IS_DOWN, AppRecord, Change, Part, Phase, Progress, Stage
-from .release_edits import Delete, Halt, Roll, early_stop, needs_rollout, start_edits, unjudged_edits
+from .release_edits import Delete, Halt, Revert, Roll, early_stop, needs_rollout, start_edits, unjudged_edits
 from .release_history import fail
 
 __all__ = ["Facts", "Step", "is_at_work", "step"]
@@ -77,6 +78,7 @@ def step(record: AppRecord, facts: Facts) -> Step:
         decided = _Turn(record, facts).take()
     except ReleaseFailure as failure:
         why = wording.about_unit(facts.application, record, failure.unit, failure.why)
+        record = replace(record, monitoring=None)
         if record.releases[-1].retried:
             decided = Step(_way_forward.failing(record, why, failure.unit, failure.cause, facts.old, facts.new))
         else:
@@ -93,6 +95,8 @@ class _Turn(PreparationTurn):
 
     def take(self) -> Step:
         """Decide the step, according to the phase of the deployment."""
+        if self._record.monitoring is not None and self._deployment.phase is Phase.ROLLING:
+            return self._monitor_live()
         self._note_overdue_starts()
         if self._unblock():
             return self._step()
@@ -112,6 +116,21 @@ class _Turn(PreparationTurn):
                 return self._roll_back()
             case Phase.REMOVING:
                 return self._remove()
+
+    def _monitor_live(self) -> Step:
+        """Check a rollback that has gone live early, until it has passed, or another command has taken over."""
+        closed = Step(live_monitoring.closed(self._record))
+        if self._facts.is_restoring or live_monitoring.has_expired(self._record, self._facts.new, self._now):
+            return closed
+        monitored = self._deployment.replaces
+        try:
+            for name in self._deployment.waits:
+                self._watch(name)
+        except ReleaseFailure as failure:
+            if failure.cause is Cause.COMMAND:
+                return closed
+            raise
+        return closed if all(self._stage(name) is Stage.DONE for name in monitored) else Step(self._record)
 
     def _note_overdue_starts(self) -> None:
         """Record the parts whose starts go on after their deadline, so that a person is told."""
@@ -177,6 +196,7 @@ class _Turn(PreparationTurn):
                 self._watch_optional(name)
             else:
                 self._watch(name)
+        self._withdraw_dependents()
         # Parts that take over storage come last: a part that gives it up need not be stopped if its rollout has begun.
         for name in sorted(waits, key=lambda name: name in self._givers):
             is_due = self._stage(name) in (Stage.BEGUN, Stage.ROLLING) or (
@@ -192,6 +212,22 @@ class _Turn(PreparationTurn):
         if erring or self._awaits_replaced_runs() or self._awaits_repair():
             return self._step()
         return self._go_live()
+
+    def _withdraw_dependents(self) -> None:
+        """Give visitors back to the previous runs of the parts that have started beside a dependency which now falters.
+
+        Its old version may be serving again, and their new ones may not work with that. They wait for their turn anew.
+        """
+        seen = self._facts.seen
+        parts = self._facts.new.parts
+        for name, firsts in self._deployment.overlaps.items():
+            active = seen[name].active
+            if name not in self._deployment.starts_first or self._stage(name) is not Stage.ROLLING:
+                continue
+            if active is None or active.cause or is_starting_at_work(parts[name], seen[name]):
+                continue
+            if any(seen[first].active and not seen[first].is_only_monitored(parts[first]) for first in firsts):
+                self._edit_part(name, [Revert(name)], Stage.PLACED, Stage.PLACED)
 
     def _awaits_repair(self) -> bool:
         """Return whether the visitors have yet to show that a rollback, or the way forward, has repaired the site.
@@ -232,6 +268,9 @@ class _Turn(PreparationTurn):
 
     def _go_live(self) -> Step:
         """Make the release the live one, and begin the pruning phase."""
+        if self._deployment.ends_early:
+            finished = replace(self._deployment, progress=self._progress)
+            self._record = live_monitoring.begun(self._record, finished, self._now)
         self._record = replace(self._record, current=self._release.number)
         self._deployment = replace(self._deployment, phase=Phase.PRUNING)
         return self._step()
@@ -255,13 +294,30 @@ class _Turn(PreparationTurn):
         """Return whether the part ``first`` has progressed far enough for the part ``name``, which waits for it.
 
         A part that was stopped early protects nobody by waiting for the end of a rollout. One new instance is enough.
+        A part that overlaps gets only one early start. In a rollback, held visitors are answered before the next stop.
         """
         stage = self._stage(first)
+        seen = self._facts.seen[first]
         if stage is Stage.ROLLING and name in self._release.hung:
-            seen = self._facts.seen[first]
             goal = self._facts.new.parts[first].hash
             return any(seen.is_up(unit) and run.state.version == goal for unit, run in seen.runs.items())
-        return stage in (Stage.UP, Stage.DONE) or (stage is Stage.STARTED and self._may_overtake(name, first))
+        if stage is Stage.ROLLING and first in self._deployment.overlaps.get(name, ()):
+            return seen.is_only_monitored(self._facts.new.parts[first]) and self._stage(name) is not Stage.PLACED
+        if stage in (Stage.UP, Stage.DONE):
+            return not self._would_prolong_hold(first, name)
+        return stage is Stage.STARTED and self._may_overtake(name, first)
+
+    def _would_prolong_hold(self, first: str, name: str) -> bool:
+        """Return whether a rollback would stop ``name`` while visitors still wait for ``first``, so that waits add up.
+
+        A hold may itself wait for the release, so this lasts only for the monitor time, as it does in any release.
+        """
+        if not self._release.restores or name not in self._deployment.replaces or name in self._deployment.starts_first:
+            return False
+        runs = self._facts.seen[first].runs
+        ready_times = (run.state.since for unit, run in runs.items() if unit in self._facts.pausing)
+        monitor_s = self._facts.new.parts[first].policy.monitor
+        return any(self._now - min(since, self._progress[first].since) < monitor_s for since in ready_times)
 
     def _may_overtake(self, name: str, first: str) -> bool:
         """Return whether the part ``name`` may start as soon as ``first`` runs, without waiting until that is healthy.
@@ -301,6 +357,8 @@ class _Turn(PreparationTurn):
         seen = self._require_owned(name)
         has_rolled = self._stage(name) is Stage.ROLLING
         rollout = seen.rollout
+        if self._stage(name) is Stage.PLACED and name in self._deployment.overlaps and seen.active is not None:
+            return  # It has been withdrawn, and is still returning.
         if has_rolled and not seen.hash:
             raise ReleaseFailure(name, "another command has destroyed it", Cause.COMMAND)
         if rollout is not None and (has_rolled or seen.active is not None):
@@ -326,7 +384,8 @@ class _Turn(PreparationTurn):
             # Behind the maintenance page, a canary would get no request, and keep the site closed.
             skips_canaries = self._release.is_proven or self._deployment.maintenance is not None
             policy = replace(part.policy, canary=0) if skips_canaries else part.policy
-            roll = Roll(name, part, policy, keeps_previous=name in self._deployment.starts_first)
+            starts_first = name in self._deployment.starts_first
+            roll = Roll(name, part, policy, keeps_previous=starts_first, is_return=bool(self._release.restores))
             self._edit_part(name, [roll], Stage.BEGUN, Stage.ROLLING)
         elif not is_at_work(part, seen) or self._now - self._release.began > part.policy.deadline:
             # A job that is running with its old file may finish first, but is interrupted at the deadline.
@@ -421,11 +480,20 @@ class _Turn(PreparationTurn):
         parts = facts.new.parts
         run = facts.seen[name].runs.get(unit)
         monitor_s = parts[name].policy.monitor
-        if name not in self._deployment.replaces or (run is not None and run.is_recycling and run.restarts):
+        ends_early = self._deployment.ends_early
+        is_recycling = run is not None and run.is_recycling and run.restarts
+        if name not in self._deployment.replaces or is_recycling or ends_early:
             monitor_s = settling_time(run is not None and run.is_checked, monitor_s)
         counts_from = self._excuses.counts_from(name, unit) if run is not None and run.restarts else 0.0
         terms = Replacement(
-            self._now, monitor_s, math.inf, awaits_work=True, restarts_max=LOOP_RESTARTS, counts_from=counts_from
+            since=self._now,
+            monitor=monitor_s,
+            deadline=math.inf,
+            awaits_work=True,
+            restarts_max=LOOP_RESTARTS,
+            counts_from=counts_from,
+            tried_until=self._excuses.tried_until(name) if run is not None and run.restarts else 0.0,
+            awaits_trial=not ends_early,
         )
         if self._release.retried or run is None or not run.state.crashes or _OWN_LIMIT in parts[name].content:
             return terms

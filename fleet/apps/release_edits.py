@@ -39,6 +39,7 @@ class Roll:
     policy: RolloutPolicy
     is_undo: bool = False
     keeps_previous: bool = False  # each new run starts before the previous one stops
+    is_return: bool = False  # the file has been live, so the rollout leaves its monitoring to the release
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ def begin(
     It takes over from a release that is being rolled back, and from the rollouts of the parts ``rolling_back``.
     ``snapshots``: the volumes of which one is taken before any unit changes.
     """
-    record = record or AppRecord(())
+    record = replace(record, monitoring=None) if record is not None else AppRecord(())
     inherited = set(rolling_back)
     if record.deployment is not None:
         inherited.update(unreturned(record.deployment.progress))
@@ -79,6 +79,8 @@ def trimmed(record: AppRecord) -> AppRecord:
     """The record without the releases that it need not keep."""
     good = [release.number for release in record.releases if not release.failure][-record.keep :]
     good.append(record.current)  # After a failed rollback with data, an earlier release is live.
+    if record.monitoring is not None:
+        good.append(record.monitoring.former)
     if (first := record.first_attempt) is not None and first.before is not None:
         good += [first.number, first.before.live]
         # A rollback to that moment must know which volumes were host paths then.

@@ -105,6 +105,8 @@ class Replacement:
     counts_from: float = 0.0
     #: Only an exit from this time on breaks a run that has used up its restarts.
     tried_until: float = 0.0
+    #: If false, a run that has not crashed works after ``monitor``, although its previous run is kept for longer.
+    awaits_trial: bool = True
 
 
 def advance(replacement: Replacement, old: Old, new: Target | None, now: float) -> Step:
@@ -162,12 +164,13 @@ def _has_lasted(replacement: Replacement, new: Target, now: float) -> bool:
 
     The machine times a trial itself. Otherwise it only has to confirm that it has seen the run stay up.
     """
-    if new.is_on_trial:
+    if new.is_on_trial and (replacement.awaits_trial or new.restarts):
         return False
     if new.has_passed_trial or not replacement.monitor:
         return True
     ready_at = new.since if new.since <= now + _AHEAD_S else 0.0
-    return not new.is_young and now - max(ready_at, replacement.monitored_from) >= replacement.monitor
+    is_confirmed = new.is_on_trial or not new.is_young  # A run counts as young throughout its trial.
+    return is_confirmed and now - max(ready_at, replacement.monitored_from) >= replacement.monitor
 
 
 def has_failed_visitors(new: Target, calm_since: float) -> bool:

@@ -241,6 +241,7 @@ class _Survey:
             deadline=math.inf if target.is_pending and name in self._healthy else self.record.policy.deadline,
             awaits_work=not is_rollback,
             restarts_max=LOOP_RESTARTS if is_rollback else math.inf,
+            awaits_trial=is_rollback or not self.record.is_return,
         )
         action, reason = advance(replacement, Old.GONE, target, self._now)  # The scheduler stops a previous run.
         if action is Action.GO_BACK:
@@ -355,7 +356,7 @@ def _monitoring_time(record: RolloutRecord, census: Census) -> float:
 
     A rollback is in a hurry: it monitors only briefly, and only until one target has shown that the old version works.
     """
-    if not _is_rollback(record):
+    if not (_is_rollback(record) or record.is_return):
         return record.policy.monitor
     return min(record.policy.monitor, TRIAL_S) if census.todo and not record.is_proven else 0.0
 

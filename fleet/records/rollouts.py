@@ -99,6 +99,8 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     failure: RolloutFailure | None = None  # records from before 0.6.0 have none
     #: A healthy target keeps its previous run until the new one has passed its monitoring.
     keeps_previous: bool = False
+    #: ``new`` has been live before, and a release monitors it, so a ready target is done.  Hosts before 0.12.0 drop it.
+    is_return: bool = False
 
     @property
     def goal(self) -> str:

@@ -207,6 +207,7 @@ def transaction(
                     of_release=True,
                     is_undo=edit.is_undo,
                     keeps_previous=edit.keeps_previous,
+                    is_return=edit.is_return,
                 )
                 guards += begun.guards
                 steps += begun.steps

@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 
 from brain import commands
 from brain.store import Item
-from fleet.apps import one_off, readiness, relapses, release, replicas
+from fleet.apps import live_monitoring, one_off, readiness, relapses, release, replicas
 from fleet.apps._release_states import broken_by
 from fleet.apps.failure_logs import FAILURE_LOGS
 from fleet.apps.parts import Seen, migrations_in
@@ -25,7 +25,7 @@ from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, Path
 from fleet.apps.remembered import REMEMBERED
 from fleet.backups import tasks
 from fleet.deploy.health import Run
-from fleet.ingress.pauses import PAUSES
+from fleet.ingress.pauses import PAUSES, Pause
 from fleet.records import (
     ALIVE,
     DONE,
@@ -80,6 +80,11 @@ _REST_S_MAX = 0.75
 
 #: Decodes the unit files of a release. Every round reads the same few releases, so the result is cached.
 _load_contents = lru_cache(64)(Contents.load)
+
+
+def _load_record(item: Item) -> AppRecord:
+    """Decode an application's record. A live release that is still monitored counts as being deployed."""
+    return live_monitoring.reopened(AppRecord.load(item.value))
 
 
 def _additions(parts: set[str]) -> list[str]:
@@ -172,7 +177,7 @@ class Releases(IndexedActor):
 
     def on_mirror_ready(self) -> None:
         """Rebuild the lists of applications that need attention, after a mirror has read the store afresh."""
-        records = {name_in(APPS, key): AppRecord.load(item.value) for key, item in self.items(APPS).items()}
+        records = {name_in(APPS, key): _load_record(item) for key, item in self.items(APPS).items()}
         self._deploying = {name: record for name, record in records.items() if record.deployment is not None}
         self._relapsed = {name: record for name, record in records.items() if relapses.is_open(record)}
         self._stopping = set()
@@ -191,7 +196,7 @@ class Releases(IndexedActor):
         """Update the bookkeeping for one changed key, and schedule a round if there may be work to do."""
         if key.startswith(APPS):
             name = name_in(APPS, key)
-            record = AppRecord.load(item.value) if item is not None else None
+            record = _load_record(item) if item is not None else None
             before = self._deploying.pop(name, None)
             if (
                 before is not None
@@ -371,6 +376,8 @@ class Releases(IndexedActor):
             application=name,
             awaited=units.awaited,
             held={name_in(PAUSES, key) for key in self.items(PAUSES)},
+            pausing=self._pausing(now) if newest.restores else (),
+            is_restoring=record.monitoring is not None and self._is_restoring(name),
             visits=self._hanging_sites.visits(name, newest.began),
             has_repository=tasks.backup_unit(name) in units.stored,
             backup=units.backup_before(name, newest.number) if record.deployment.backup is not None else None,
@@ -411,6 +418,17 @@ class Releases(IndexedActor):
         if updated is not None and updated.releases[-1].failure not in ("", newest.failure):
             logger.warning("release %d of %s has failed: %s", newest.number, name, updated.releases[-1].failure)
         return [commands.modified_at(app_key, self.items(APPS)[app_key].mod), *guards], writes
+
+    def _pausing(self, now: float) -> set[str]:
+        """Return the units for which visitors are held, or have just been."""
+        return {
+            name_in(PAUSES, key) for key, item in self.items(PAUSES).items() if Pause.load(item.value).is_active(now)
+        }
+
+    def _is_restoring(self, name: str) -> bool:
+        """Return whether an operation of an application on one of its volumes is under way."""
+        stored = (VolumeOperation.load(item.value) for item in self.items(VOLUME_OPERATIONS).values())
+        return any(operation.application == name and not operation.phase.is_over for operation in stored)
 
     def _followed_releases(self) -> list[tuple[str, float]]:
         """Return the releases whose visitors matter, each by its application and its start time.

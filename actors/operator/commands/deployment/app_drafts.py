@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from fleet.apps import _predecessors, _setup_jobs, handover, kept_parts, parts, path_volumes, storage
+from fleet.apps import _predecessors, _setup_jobs, handover, kept_parts, monitor_order, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
 from fleet.apps.maintenance import services_to_stop
+from fleet.apps.monitor_order import MonitorOrder
 from fleet.apps.parts import Seen
 from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePlan, Part
 from fleet.apps.release_edits import needs_rollout
@@ -31,6 +32,7 @@ from fleet.unitfile import names, parser
 from fleet.unitfile._relations import SERVES_WITHOUT
 from fleet.unitfile.host_ports import fixed_ports
 from fleet.unitfile.spec import UnitSpec
+from fleet.version import MONITORS_LIVE
 from fleet.volumes import host_paths, writes
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
@@ -79,6 +81,7 @@ class Draft:
     platforms: dict[str, tuple[str, ...]] = field(default_factory=dict)
     maintenance: MaintenancePlan | None = None
     order: StartOrder = field(default_factory=StartOrder)
+    monitoring: MonitorOrder = field(default_factory=MonitorOrder)
     #: by part that replaces a working service, what visitors get from that
     replaces: dict[str, Served] = field(default_factory=dict)
     #: a sentence for each service that would leave data behind
@@ -88,6 +91,8 @@ class Draft:
     setup_jobs: tuple[str, ...] = ()
     #: whether its contents were live before, so that it runs no job except ``setup_jobs``
     is_proven: bool = False
+    #: whether it could go live before its monitor time, if it is a rollback
+    may_end_early: bool = False
 
     @property
     def is_new(self) -> bool:
@@ -203,6 +208,9 @@ async def draft_release(
     data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
     await _name_surprises(call, files, data)
     is_of_code = not stops_all and Kind.RESTORE not in part_of
+    order = await _start_order(call, name, new, seen, has_window) if is_of_code else StartOrder()
+    may_overlap = is_of_code and not is_proven and window is None
+    replaces = _replaced(fleet, new, old, seen, waits, changes, is_proven) if is_of_code else {}
     return Draft(
         name=name,
         record=record,
@@ -218,13 +226,20 @@ async def draft_release(
         room=room,
         platforms=platforms,
         maintenance=window,
-        order=await _start_order(call, name, new, seen, has_window) if is_of_code else StartOrder(),
-        replaces=_replaced(fleet, new, old, seen, waits, changes, is_proven) if is_of_code else {},
+        order=order,
+        monitoring=_monitor_order(new, old, seen, waits, order) if may_overlap else MonitorOrder(),
+        replaces=replaces,
         left_data=await _left_data(call, name, {unit: new.parts[unit] for unit in given}, seen, volumes),
         due=due,
         setup_jobs=setup_jobs,
         is_proven=is_proven,
+        may_end_early=bool(replaces) and _may_end_early(fleet, changes),
     )
+
+
+def _may_end_early(fleet: FleetMirror, changes: Mapping[str, Change]) -> bool:
+    """A service that a rollback destroys may be needed by the runs that are kept while it is monitored."""
+    return Change.DESTROY not in changes.values() and not fleet.lacking(MONITORS_LIVE)
 
 
 def _changes_by_hand(new: Contents, old: Contents, changed: Collection[str]) -> dict[str, Change]:
@@ -337,6 +352,16 @@ async def _start_order(call: Call, name: str, new: Contents, seen: Mapping[str, 
             is_only_instance = len(runs) == 1 and not part.is_job and all(one.state.may_listen for one in runs.values())
             replaced[file] = Replacement(list(runs), part.content, is_only_instance and file in behind)
     return await choose(call, name, replaced, has_window)
+
+
+def _monitor_order(
+    new: Contents, old: Contents, seen: Mapping[str, Seen], waits: Mapping[str, tuple[str, ...]], order: StartOrder
+) -> MonitorOrder:
+    """Choose the running services that are updated while their dependencies are still being monitored."""
+    rolling = {name: firsts for name, firsts in waits.items() if needs_rollout(name, new.parts[name], seen[name])}
+    if not any(first in rolling for firsts in rolling.values() for first in firsts):
+        return MonitorOrder()
+    return monitor_order.choose(new, old, rolling, order.starts_first, _behind_routes(new))
 
 
 def _behind_routes(new: Contents) -> set[str]:

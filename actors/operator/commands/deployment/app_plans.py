@@ -167,6 +167,18 @@ def _about_order(draft: Draft, is_compose: bool) -> Iterator[str]:
             yield _order_notes.about_stopping_first(service, spec, why, name in order.may_overlap, is_compose)
 
 
+def _about_monitoring(draft: Draft, is_rollback: bool) -> Iterator[str]:
+    """Yield a note if a rollback ends before its monitoring, and one for each reason why monitor times add up."""
+    if is_rollback and draft.may_end_early and draft.record is not None:
+        monitor_s = max(draft.new.parts[name].policy.monitor for name in draft.replaces)
+        yield _order_notes.about_ending_early(monitor_s, draft.record.current)
+    services: dict[str, list[str]] = {}
+    for name, why in sorted(draft.monitoring.obstacles.items()):
+        services.setdefault(why, []).append(draft.names.of(name))
+    for why, waiting in services.items():
+        yield _order_notes.about_monitoring_in_turn(waiting, why)
+
+
 def _asks_to_start_first(draft: Draft, name: str) -> bool:
     return draft.new.parts[name].policy.order == START_FIRST
 
@@ -204,7 +216,7 @@ async def with_summary(
         summary.append(await _change_of(call, draft, private, row, is_compose, is_rollback))
         if row.change == Change.UPDATE:
             await pace.spend(2 * len(draft.new.parts[row.unit].content))
-    notes = [*plan.notes, *_about_order(draft, is_compose)]
+    notes = [*plan.notes, *_about_order(draft, is_compose), *_about_monitoring(draft, is_rollback)]
     known_notes = await _known_notes(call, draft)
     hidden = await private.address_warnings({unit: part.content for unit, part in draft.new.parts.items()})
     plan = replace(plan, warnings=[*plan.warnings, *(text for text in hidden if text not in plan.warnings)])

@@ -544,6 +544,8 @@ def _deployment_of(begun: AppRecord, draft: Draft, answer: AppPlan, order: _Orde
         repeats={job: draft.new.parts[job].units for job in draft.setup_jobs},
         is_forced=order.is_forced,
         starts_first=tuple(draft.order.starts_first),
+        overlaps=draft.monitoring.overlaps,
+        ends_early=bool(entry.restores) and draft.may_end_early,
         stopped=parts.stopped_by_hand(draft.new, draft.seen) if entry.conversion is not None else (),
     )
 

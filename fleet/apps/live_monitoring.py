@@ -1,0 +1,53 @@
+"""Keeps a rollback undoable that has gone live before the end of its monitor time.  Pure.
+
+Its version has been live before, so nobody waits for that time. The release ends, and every command sees an application
+at rest. The record keeps the deployment aside, and the leader goes on judging that. A failure opens the release again,
+and rolls it back like any other. The next release ends the monitoring.
+
+See docs/decisions/releases.md#monitor-times-overlap.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from .records import AppRecord, Contents, Deployment, Monitoring, Progress, Stage
+
+
+def begun(record: AppRecord, deployment: Deployment, now: float) -> AppRecord:
+    """Return the record of a release that is about to go live, with its deployment kept aside."""
+    unproven = dict.fromkeys(deployment.replaces, Progress(Stage.UP, now))
+    kept = replace(
+        deployment, progress=deployment.progress | unproven, ends_early=False, ends_remembering=False, resumes=None
+    )
+    return replace(record, monitoring=Monitoring(record.current, kept, now))
+
+
+def reopened(record: AppRecord) -> AppRecord:
+    """Return the record that a monitored release would have if it had not gone live yet. Any other is unchanged."""
+    monitoring = record.monitoring
+    if monitoring is None or record.deployment is not None:
+        return record
+    *earlier, release = record.releases
+    return replace(
+        record,
+        releases=(*earlier, replace(release, ended=0.0)),
+        current=monitoring.former,
+        deployment=monitoring.deployment,
+        monitoring=replace(monitoring, since=release.ended),
+    )
+
+
+def closed(record: AppRecord) -> AppRecord:
+    """Return a :func:`reopened` record in which the release is live for good."""
+    assert record.monitoring is not None
+    *earlier, release = record.releases
+    releases = (*earlier, replace(release, ended=record.monitoring.since))
+    return replace(record, releases=releases, current=release.number, deployment=None, monitoring=None)
+
+
+def has_expired(record: AppRecord, new: Contents, now: float) -> bool:
+    """Return whether a failure would come too late to be the release's, as after the whole cluster has been off."""
+    assert record.monitoring is not None
+    policies = (new.parts[name].policy for name in record.monitoring.deployment.replaces)
+    return all(now - record.monitoring.since > 2 * policy.deadline + policy.monitor for policy in policies)
