@@ -9,6 +9,7 @@ through three phases. In ``FETCHING`` it pulls images and takes snapshots, in ``
 in the order of their dependencies, and in ``PRUNING`` it is live and destroys the parts that it no longer has. After a
 failure, ``RETURNING`` rolls the changes back; if the old version does not come back, the release begins once more, and
 goes live in any case (``_way_forward.py``). ``REMOVING`` destroys the whole application.
+A person's rollback may be live before its monitor time has passed (``live_monitoring.py``).
 ``_release_states.py`` has the tables of transitions between these phases, and between the stages of a part.
 """
 

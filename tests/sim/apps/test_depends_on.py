@@ -57,12 +57,16 @@ class Composed(Shop):
 
         monkeypatch.setattr(SimHandle, "run", run_container)
 
-    def up(self, services: dict[str, Any], *jobs: str, fails: str = "") -> str:
-        """Deploy, and let these jobs complete; returns why the release has failed."""
+    def submit(self, services: dict[str, Any]) -> None:
+        """Begin a release."""
         self.started.clear()
         alone = {name: {"network_mode": "none"} | keys for name, keys in services.items()}
         units = units_of(project(alone, volumes=VOLUMES))
         self.fleet.do("app.deploy", name="shop", files=msgspec.to_builtins(units.files), replicas=units.replicas)
+
+    def up(self, services: dict[str, Any], *jobs: str, fails: str = "") -> str:
+        """Deploy, and let these jobs complete; returns why the release has failed."""
+        self.submit(services)
         for job in jobs:
             self.world.run(5)
             self.started.append(f"{job} ends")
