@@ -33,7 +33,7 @@ def reopened(record: AppRecord) -> AppRecord:
         record,
         releases=(*earlier, replace(release, ended=0.0)),
         current=monitoring.former,
-        deployment=monitoring.deployment,
+        deployment=monitoring.work,
         monitoring=replace(monitoring, since=release.ended),
     )
 
@@ -49,5 +49,5 @@ def closed(record: AppRecord) -> AppRecord:
 def has_expired(record: AppRecord, new: Contents, now: float) -> bool:
     """Return whether a failure would come too late to be the release's, as after the whole cluster has been off."""
     assert record.monitoring is not None
-    policies = (new.parts[name].policy for name in record.monitoring.deployment.replaces)
+    policies = (new.parts[name].policy for name in record.monitoring.work.replaces)
     return all(now - record.monitoring.since > 2 * policy.deadline + policy.monitor for policy in policies)

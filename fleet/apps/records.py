@@ -403,7 +403,8 @@ class Monitoring(Record, frozen=True):
 
     #: The release that was live before.
     former: int
-    deployment: Deployment
+    #: Its deployment.  That word in a stored record is taken as a sign of one in progress.
+    work: Deployment
     #: When it went live.
     since: float
 

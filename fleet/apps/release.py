@@ -79,7 +79,6 @@ def step(record: AppRecord, facts: Facts) -> Step:
         decided = _Turn(record, facts).take()
     except ReleaseFailure as failure:
         why = wording.about_unit(facts.application, record, failure.unit, failure.why)
-        record = replace(record, monitoring=None)
         if record.releases[-1].retried:
             decided = Step(_way_forward.failing(record, why, failure.unit, failure.cause, facts.old, facts.new))
         else:

@@ -102,7 +102,7 @@ def fail(record: AppRecord, why: str, culprit: str = "", cause: Cause | None = N
     deployment = replace(record.deployment, phase=Phase.RETURNING, progress=progress, is_canceled=is_canceled)
     if record.deployment.phase not in (Phase.FETCHING, Phase.RETURNING):  # a service may have started on the data
         record = replace(record, retired=())
-    return replace(record, releases=(*earlier, release), deployment=deployment)
+    return replace(record, releases=(*earlier, release), deployment=deployment, monitoring=None)
 
 
 def with_snapshots(record: AppRecord, time: float, copies: dict[str, str], problem: str = "") -> AppRecord:

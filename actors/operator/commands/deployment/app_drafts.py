@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from fleet.apps import _predecessors, _setup_jobs, handover, kept_parts, monitor_order, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
@@ -207,11 +207,7 @@ async def draft_release(
     data.warnings += await volatile_paths.warnings(call, new.by_name(), candidates=machines)
     data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
     await _name_surprises(call, files, data)
-    is_of_code = not stops_all and Kind.RESTORE not in part_of
-    order = await _start_order(call, name, new, seen, has_window) if is_of_code else StartOrder()
-    may_overlap = is_of_code and not is_proven and window is None
-    replaces = _replaced(fleet, new, old, seen, waits, changes, is_proven) if is_of_code else {}
-    return Draft(
+    draft = Draft(
         name=name,
         record=record,
         revision=revision,
@@ -226,20 +222,28 @@ async def draft_release(
         room=room,
         platforms=platforms,
         maintenance=window,
-        order=order,
-        monitoring=_monitor_order(new, old, seen, waits, order) if may_overlap else MonitorOrder(),
-        replaces=replaces,
         left_data=await _left_data(call, name, {unit: new.parts[unit] for unit in given}, seen, volumes),
         due=due,
         setup_jobs=setup_jobs,
         is_proven=is_proven,
-        may_end_early=bool(replaces) and _may_end_early(fleet, changes),
     )
+    return draft if stops_all or Kind.RESTORE in part_of else await _with_replacements(call, draft, old, has_window)
 
 
-def _may_end_early(fleet: FleetMirror, changes: Mapping[str, Change]) -> bool:
-    """A service that a rollback destroys may be needed by the runs that are kept while it is monitored."""
-    return Change.DESTROY not in changes.values() and not fleet.lacking(MONITORS_LIVE)
+async def _with_replacements(call: Call, draft: Draft, old: Contents, has_window: bool) -> Draft:
+    """Return the draft of a release that leaves the data in place, with how it replaces the running services."""
+    order = await _start_order(call, draft.name, draft.new, draft.seen, has_window)
+    replaces = _replaced(call.fleet, draft.new, old, draft.seen, draft.waits, draft.changes, draft.is_proven)
+    may_overlap = not draft.is_proven and draft.maintenance is None
+    # A service that a rollback destroys may be needed by the runs that are kept while it is monitored.
+    destroys = Change.DESTROY in draft.changes.values()
+    return replace(
+        draft,
+        order=order,
+        replaces=replaces,
+        monitoring=_monitor_order(draft.new, old, draft.seen, draft.waits, order) if may_overlap else MonitorOrder(),
+        may_end_early=bool(replaces) and not destroys and not call.fleet.lacking(MONITORS_LIVE),
+    )
 
 
 def _changes_by_hand(new: Contents, old: Contents, changed: Collection[str]) -> dict[str, Change]:
