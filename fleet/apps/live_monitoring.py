@@ -9,9 +9,24 @@ See docs/decisions/releases.md#monitor-times-overlap.
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
+
 from msgspec.structs import replace
 
-from .records import AppRecord, Contents, Deployment, Monitoring, Progress, Stage
+from .records import AppRecord, Change, Contents, Deployment, Monitoring, Progress, Stage
+from .replicas import instance_spec
+
+#: Docker's default grace period in seconds. A service that asks for more has work to finish after its stop signal.
+_USUAL_GRACE_S = 10.0
+
+
+def may_leave_behind(old: Contents, changes: Mapping[str, Change], starts_first: Collection[str]) -> bool:
+    """Return whether a rollback may end before the runs that it keeps during its monitoring.
+
+    They may need a service that it destroys, or have work to finish on which the next command of a script relies.
+    """
+    kept = (instance_spec(name, old.parts[name].content) for name in starts_first if name in old.parts)
+    return Change.DESTROY not in changes.values() and all(spec.timeout_stop_sec <= _USUAL_GRACE_S for spec in kept)
 
 
 def begun(record: AppRecord, deployment: Deployment, now: float) -> AppRecord:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from fleet.apps import _predecessors, _setup_jobs, handover, kept_parts, monitor_order, parts, path_volumes, storage
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
+from fleet.apps.live_monitoring import may_leave_behind
 from fleet.apps.maintenance import services_to_stop
 from fleet.apps.monitor_order import MonitorOrder
 from fleet.apps.parts import Seen
@@ -235,14 +236,13 @@ async def _with_replacements(call: Call, draft: Draft, old: Contents, has_window
     order = await _start_order(call, draft.name, draft.new, draft.seen, has_window)
     replaces = _replaced(call.fleet, draft.new, old, draft.seen, draft.waits, draft.changes, draft.is_proven)
     may_overlap = not draft.is_proven and draft.maintenance is None
-    # A service that a rollback destroys may be needed by the runs that are kept while it is monitored.
-    destroys = Change.DESTROY in draft.changes.values()
+    may_end_early = draft.is_proven and bool(replaces) and not call.fleet.lacking(MONITORS_LIVE)
     return replace(
         draft,
         order=order,
         replaces=replaces,
         monitoring=_monitor_order(draft.new, old, draft.seen, draft.waits, order) if may_overlap else MonitorOrder(),
-        may_end_early=bool(replaces) and not destroys and not call.fleet.lacking(MONITORS_LIVE),
+        may_end_early=may_end_early and may_leave_behind(old, draft.changes, order.starts_first),
     )
 
 
