@@ -6,7 +6,7 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NoReturn
@@ -14,7 +14,7 @@ lazy from http import HTTPStatus
 
 from actors.operator.command import Command
 from kernel.errors import Exit, Failed, outcome_of
-from transport.client import Client, ClientTimeout, Credentials, Inquiry, UnansweredError, UnreachableError
+from transport.client import Client, ClientTimeout, Credentials, Inquiry, Request, UnansweredError, UnreachableError
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.ssh_tunnel import Tunnel
@@ -165,6 +165,7 @@ class ClientSession:
     checks_version: bool = True
     _is_local_checked: bool = False
     _has_answer: bool = False
+    _expected: list[Request] = field(default_factory=list)
     #: By verb, what a person has agreed to for its next command; see ``cli/confirmation.py``.
     agreed: dict[str, Seen] = field(default_factory=dict)
 
@@ -289,6 +290,23 @@ class ClientSession:
             self.call(command)
         finally:
             self._window = 1
+
+    def expect(self, *queries: Query[Any], timeout: float | None = None) -> None:
+        """Send these queries with the next command, so that fetching them afterwards costs no round trip.
+
+        Any other command drops their answers.  They must be harmless if they are repeated, or not needed.
+        """
+        self._expected += [Request(query.command, timeout or self.timeout) for query in queries]
+
+    def drop_answers(self) -> None:
+        """Forget the answers to expected queries, because the command that they were sent with has outdated them."""
+        if isinstance(self._client, Client):
+            self._client.drop_answers()
+
+    def fetch_all[Answer](self, queries: Sequence[Query[Answer]], timeout: float | None = None) -> list[Answer]:
+        """Like :meth:`fetch` for each query, but in one round trip; see :meth:`expect`."""
+        self.expect(*queries[1:], timeout=timeout)
+        return [self.fetch(query, timeout) for query in queries]
 
     def try_call(self, command: Command, timeout: float | None = None) -> Any:
         """Like :meth:`call`, but raises the error."""
@@ -444,6 +462,11 @@ class ClientSession:
         if self.checks_version and not isinstance(client, Client) and not self._is_local_checked:
             refuse_old_host(client, seconds)  # The Unix socket has no hello.
             self._is_local_checked = True
+        expected = self._expected
+        self._expected = []
+        if expected and isinstance(client, Client):
+            for_refresh = [Request(cluster_verbs.RAFT_STATUS(), STATUS_S)] if self._stale is not None else []
+            client.expected += [*expected, *for_refresh]
         if self._window > 1 and isinstance(client, Client):
             return client.post(command, seconds, self._window)
         deadline = time.monotonic() + seconds

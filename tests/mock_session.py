@@ -11,4 +11,5 @@ def mock_session(*spec: type, **attributes: Any) -> Mock:
     session = Mock(*spec, **attributes)
     session.fetch = lambda query, timeout=None: query.read(session.call(query.command))
     session.try_fetch = lambda query, timeout=None: query.read(session.try_call(query.command))
+    session.fetch_all = lambda queries, timeout=None: [session.fetch(query) for query in queries]
     return session

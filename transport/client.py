@@ -1,4 +1,7 @@
-"""A blocking client of the transport, for the command line: one link, and one ask at a time or a window of posts."""
+"""A blocking client of the transport, for the command line: one link, and one ask at a time or a window of posts.
+
+Questions that are known in advance travel with an earlier ask, so that they cost no round trip of their own.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -81,6 +84,14 @@ class Inquiry:
 
 
 @dataclass(frozen=True, slots=True)
+class Request:
+    """A message, and the seconds that its host has to answer."""
+
+    message: object
+    timeout: float
+
+
+@dataclass(frozen=True, slots=True)
 class _Route:
     """How the client of a single endpoint connects."""
 
@@ -124,6 +135,11 @@ class Client:
         self._numbers = itertools.count(1)
         #: The posted requests from the oldest unanswered one on, each with whether it has been answered.
         self._posted: dict[int, bool] = {}
+        #: Questions that are sent with the next ask.  They must be harmless if they are repeated, or not needed.
+        self.expected: list[Request] = []
+        #: By number, those of them that are under way, and the replies that have arrived and are not used yet.
+        self._ahead: dict[int, object] = {}
+        self._replies: dict[int, list[Any]] = {}
         self.server: Hello | None = None
         #: Is called before the first request to a host whose hello does not tell its version, and may raise.
         self.check_version: Callable[[Client, float], None] | None = None
@@ -135,24 +151,47 @@ class Client:
     def ask(self, message: Any, timeout: float, path: str = "control", inquiry: Inquiry | None = None) -> Any:
         """Ask an actor (clients reach the control actor only).
 
+        An answer that has come in advance is used once, and only if nothing has been sent since.
         Raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``.
         """
+        for number, reply in self._replies.items():
+            if reply[2] and self._ahead[number] == message:
+                return unpack(self._replies.pop(number)[3])
         self._await_posted(0, timeout)
         deadline = time.monotonic() + timeout
-        number = self._send(message, path, timeout, deadline)
+        expected = [request for request in self.expected if request.message != message]
+        self.expected = []
+        number = self._send(message, path, timeout, deadline, expected)
         with self._closing_on_failure(timeout):
             reply = (
                 self._await_inquiring(number, deadline, timeout, inquiry) if inquiry else self._await(deadline, number)
             )
         value = unpack(reply[3])
         if reply[2]:
+            self._await_ahead(deadline - timeout + max((request.timeout for request in expected), default=0.0))
             return value
+        self.drop_answers()
         if value[0] == "ask_voter" and not self._sent_on:
             self._sent_on = True  # once: whom it names has a vote
             self.close()
+            self.expected = expected
             self._endpoints = [part.strip() for part in str(value[1]).rpartition(": ")[2].split(",")]
             return self.ask(message, max(0.1, deadline - time.monotonic()), path, inquiry)
         raise RemoteError(str(value[0]), str(value[1]))
+
+    def drop_answers(self) -> None:
+        """Forget the answers that have come in advance."""
+        self._ahead = {}
+        self._replies = {}
+
+    def _await_ahead(self, deadline: float) -> None:
+        """Wait for the questions that were sent in advance.  One that fails is simply asked again when it is due."""
+        try:
+            while unanswered := self._ahead.keys() - self._replies.keys():
+                self._await(deadline, *unanswered)
+        except OSError, FrameError:
+            self.close()
+            clear_errors()
 
     def post(self, message: Any, timeout: float, window: int) -> None:
         """Send a request to the control actor without waiting for its answer, unless ``window`` are under way.
@@ -163,22 +202,27 @@ class Client:
         self._await_posted(window - 1, timeout)
         self._posted[self._send(message, "control", timeout, time.monotonic() + timeout)] = False
 
-    def _send(self, message: Any, path: str, timeout: float, deadline: float) -> int:
-        """Send a request, and return its number."""
+    def _send(self, message: Any, path: str, timeout: float, deadline: float, ahead: Sequence[Request] = ()) -> int:
+        """Send a request, followed by the questions in ``ahead``, and return its number."""
         may_have_ended = (len(self._endpoints) > 1 or self._ssh) and not self._posted
         if self._socket is None or (may_have_ended and _has_ended(self._socket)):
             self.close()
             self._connect(deadline)
             self._check_host(deadline)
         assert self._socket is not None
+        self.drop_answers()
         number = next(self._numbers)
-        request = encode([1, path, pack(message), number, int(timeout * 1000)])
+        requests = [_encoded(message, path, number, timeout)]
+        for request, later in zip(ahead, self._numbers, strict=False):
+            self._ahead[later] = request.message
+            requests.append(_encoded(request.message, "control", later, request.timeout))
         with self._closing_on_failure(timeout):
+            data = b"".join(map(frame, requests))
             if len(self._endpoints) > 1 and self._ssh is None:
-                is_small = len(request) <= _BUFFERED_BYTES and not self._posted
+                is_small = len(data) <= _BUFFERED_BYTES and not self._posted
                 limit_unacknowledged(self._socket, SILENT_S if is_small else 0)
             self._socket.settimeout(max(0.05, deadline - time.monotonic()))
-            self._socket.sendall(frame(request))
+            self._socket.sendall(data)
         return number
 
     def _check_host(self, deadline: float) -> None:
@@ -220,6 +264,8 @@ class Client:
         """Return the first reply to one of these requests."""
         while True:
             reply: list[Any] = decode(self._next_frame(deadline))
+            if reply[0] == 2 and reply[1] in self._ahead:
+                self._replies[reply[1]] = reply
             if reply[0] == 2 and reply[1] in numbers:
                 return reply
 
@@ -233,7 +279,7 @@ class Client:
                 if error.errno == errno.ETIMEDOUT or time.monotonic() >= deadline:
                     raise
             asked = next(self._numbers)
-            self._socket.sendall(frame(encode([1, "control", pack(inquiry.message), asked, int(timeout * 1000)])))
+            self._socket.sendall(frame(_encoded(inquiry.message, "control", asked, timeout)))
             reply = self._await(deadline, number, asked)
             if reply[1] == number:
                 return reply
@@ -464,6 +510,11 @@ class Client:
             self._socket = None
         self._frames = []
         self._posted = {}
+        self.drop_answers()
+
+
+def _encoded(message: object, path: str, number: int, timeout: float) -> bytes:
+    return encode([1, path, pack(message), number, int(timeout * 1000)])
 
 
 def _connect_s(deadline: float) -> float:

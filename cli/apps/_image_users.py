@@ -10,13 +10,14 @@ from fleet.apps.differences import service_of
 from fleet.apps.harms.unset_use import USER
 from fleet.apps.project import Project
 
+from ..images.docker import Present
 from ..images.volumes import find_account
 from ..session import ClientSession
 from .deployed import read_deployed
 
 
 def image_uids(
-    session: ClientSession, project: Project, files: list[UnitFile], sources: Mapping[str, str]
+    session: ClientSession, project: Project, files: list[UnitFile], sources: Mapping[str, Present]
 ) -> dict[str, int]:
     """Return the id of the image's own user by service, as far as it is known.  ``sources``: see ``fix_images``."""
     services = {use.service for use in project.unset if use.key == USER}

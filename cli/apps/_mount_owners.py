@@ -34,6 +34,7 @@ from fleet.unitfile.container.section import named_volumes, volumes_by_target
 from fleet.unitfile.files import WRITABLE, ShippedFile
 from fleet.unitfile.spec import UnitSpec
 
+from ..images.docker import Present
 from ..images.volumes import find_account
 from ..session import ClientSession
 from .deployed import read_deployed
@@ -51,7 +52,9 @@ class Owned(NamedTuple):
     notes: list[Note]
 
 
-def set_owners(session: ClientSession, project: Project, files: list[UnitFile], sources: Mapping[str, str]) -> Owned:
+def set_owners(
+    session: ClientSession, project: Project, files: list[UnitFile], sources: Mapping[str, Present]
+) -> Owned:
     """Choose the owners of a project's writable paths.  ``sources``: see ``fix_images``."""
     chooser = _Chooser(session, project, files, sources)
     for path in project.writable_paths:
@@ -66,7 +69,7 @@ class _Chooser:
     """Collects the choices for one release."""
 
     def __init__(
-        self, session: ClientSession, project: Project, files: list[UnitFile], sources: Mapping[str, str]
+        self, session: ClientSession, project: Project, files: list[UnitFile], sources: Mapping[str, Present]
     ) -> None:
         self._session = session
         self._application = project.name

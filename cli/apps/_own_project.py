@@ -10,7 +10,7 @@ import click
 from msgspec import Struct
 
 from fleet.apps.records import Checkout
-lazy from actors.operator.verbs._app_project import FIND, Found, Relative
+lazy from actors.operator.verbs._app_project import FIND, FindArguments, Found, Relative
 lazy from fleet.apps.clones._preview_routes import service_key
 lazy from fleet.apps.project import ProjectError
 lazy from fleet.cluster._name import ANY_CLUSTER
@@ -179,4 +179,4 @@ def look_up(
     earlier_places: tuple[str, ...] = (),
 ) -> Found:
     """Return what the cluster knows of a name and a checkout."""
-    return session.fetch(FIND.query(name, checkout, with_data, earlier_places))
+    return session.fetch(FIND.query_of(FindArguments(name, checkout, with_data, earlier_places)))

@@ -24,6 +24,11 @@ incompatible_data_option = click.option(
 )
 
 
+def expect_check(session: ClientSession, release: DeployArguments) -> None:
+    """Have the first question of the check sent with the next command."""
+    session.expect(app_verbs.CHECK_DATA.query_of(release), timeout=_ANSWER_S)
+
+
 def require_usable_data(session: ClientSession, release: DeployArguments, is_allowed: bool) -> list[str]:
     """Print and return the warnings, and exit if a database would lose its data, unless that ``is_allowed``."""
     found = _check(session, release)

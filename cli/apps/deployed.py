@@ -2,32 +2,38 @@
 
 from __future__ import annotations
 
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app_choice import WAITING, Waiting
 from fleet.apps import project_networks
 from fleet.apps.choices import Choice
 from fleet.apps.deployed import Deployed
 from fleet.apps.project import Note, Project
+from fleet.apps.records import Checkout
 from fleet.version import VERSION
 from kernel.errors import BadRequest
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
 from ..session import ClientSession
-from .data import checkout_of
 
 _FAILURES = (RemoteError, ClientTimeout, UnreachableError)
 
 
+def deployed_query(application: str) -> Query[Deployed | None]:
+    """Return the query of :func:`read_deployed`."""
+    return app_verbs.DEPLOYED.query(application, client_version=VERSION)
+
+
 def read_deployed(session: ClientSession, application: str) -> Deployed | None:
     """None if the application has no live release; exits if the cluster cannot tell."""
-    return session.fetch(app_verbs.DEPLOYED.query(application, client_version=VERSION))
+    return session.fetch(deployed_query(application))
 
 
-def read_waiting(session: ClientSession, project: Project, is_named: bool = True) -> Waiting:
-    """Return the remembered and suspended choices of a project's application."""
+def waiting_query(project: Project, checkout: Checkout, is_named: bool = True) -> Query[Waiting]:
+    """Return the query for the remembered and suspended choices of a project's application."""
     units = [f"{project.name}-{file}" for file in project.files if file.endswith(".container")]
-    return session.fetch(WAITING.query(project.name, units, is_named, checkout_of(project)))
+    return WAITING.query(project.name, units, is_named, checkout)
 
 
 def networks_to_join(session: ClientSession, project: Project) -> list[Choice]:

@@ -6,14 +6,15 @@ images, files and secrets, so that those files alone define the release, and upl
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
 from actors.operator.arguments import UnitFile
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
 from fleet.apps._owners import Handover
@@ -34,6 +35,7 @@ lazy from actors.operator.verbs import ingress as ingress_verbs
 from ..files.imports import fill_volumes, imports_of
 from ..files.secret_versions import pin_secrets
 from ..files.shipping import Shipment
+from ..images.docker import Present
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
 from ..machine_versions import machine_versions
@@ -43,7 +45,8 @@ from . import edits
 from .compose import Translator, compose_file, read_translator
 from .consent import Consent
 from .data import AdoptOptions, DataPlan, checkout_of, copy_volumes, search_of
-from .deployed import lost_isolation, networks_to_join, read_deployed, read_waiting
+from .data_checks import expect_check
+from .deployed import deployed_query, lost_isolation, networks_to_join, read_deployed, waiting_query
 from .folder import Units, read_folder, units_of
 lazy from ._image_users import image_uids
 lazy from ._mount_owners import set_owners
@@ -62,16 +65,18 @@ def load(
     session: ClientSession | None = None,
     adopt_routes: bool | None = None,
     changes: Changes = Changes(),
+    next_queries: Callable[[str], Sequence[Query[Any]]] = lambda application: (),
 ) -> tuple[Project, Units]:
     """Read the Compose file or folder of unit files at ``path``, and return the project and its units.
 
     Exit with an error message if it cannot be deployed. With a ``session``, a Compose file is translated into units
     that all machines of that cluster can read. ``changes`` has the routes and omitted services that the command line
-    adds to or removes from those stored with the application.
+    adds to or removes from those stored with the application. ``next_queries`` returns those that the caller is going
+    to fetch, which are sent together with this function's own.
     """
     try:
         name = check_name(name) if name else ""
-        project = _read_project(path, name, profiles, files, env_files, session, adopt_routes, changes)
+        project = _read_project(path, name, profiles, files, env_files, session, adopt_routes, changes, next_queries)
         if session is not None and changes.removed:
             project = _without_choices(session, project, changes)
         if session is not None and adopt_routes is None and project.offered_routes:
@@ -90,12 +95,14 @@ def _read_project(
     session: ClientSession | None,
     adopt_routes: bool | None,
     changes: Changes,
+    next_queries: Callable[[str], Sequence[Query[Any]]],
 ) -> Project:
     """Translate the Compose file at ``path``, or read its unit files. Raise :class:`ProjectError` on bad input."""
     if files or compose_file(path) is not None:
         translate = read_translator(path, name, profiles, files, env_files, adopt_routes=adopt_routes, changes=changes)
         project = _first_translation(session, translate)
         if session is not None:
+            session.expect(*next_queries(project.name))
             project = _for_cluster(session, translate, project, is_named=bool(name))
             project = msgspec.structs.replace(project, notes=[*project.notes, *lost_isolation(session, project)])
         return msgspec.structs.replace(
@@ -110,6 +117,7 @@ def _read_project(
         raise ProjectError(f"{path}: '{chosen}' can be stored only for a Compose file; edit the unit files instead")
     project = read_folder(path, name)
     if session is not None:
+        session.expect(*next_queries(project.name))
         deployed = read_deployed(session, project.name)
         if deployed is not None and deployed.is_restricted and deployed.is_of_first:
             return _note_old_translation(
@@ -135,12 +143,14 @@ def _for_cluster(session: ClientSession, translate: Translator, project: Project
     change the application only in restricted ways, it is translated as the live release was, because a newer
     translation would count as a change of theirs.
     """
+    checkout = checkout_of(project)
+    session.expect(deployed_query(project.name), waiting_query(project, checkout, is_named))
     version = min([VERSION, *machine_versions(session).values()], key=sort_key)
     deployed = read_deployed(session, project.name)
     joins = [] if deployed is not None and deployed.keeps_rights else networks_to_join(session, project)
     if joins or deployed is not None or version != VERSION:
         project = translate(version=version, deployed=deployed, joins=joins)
-    waiting = read_waiting(session, project, is_named)
+    waiting = session.fetch(waiting_query(project, checkout, is_named))
     attempts = (waiting.choices, [choice for choice in waiting.choices if choice.kind != Kind.ROUTE])
     for chosen in filter(None, attempts) if waiting.applies else ():
         with suppress(ProjectError):  # The host adds those of the missing choices that fit, and suspends the others.
@@ -175,7 +185,8 @@ def _without_choices(session: ClientSession, project: Project, changes: Changes)
     """
     deployed = read_deployed(session, project.name)
     stored = [choice.key for choice in deployed.choices] if deployed is not None else []
-    stored += [choice.key for choice in read_waiting(session, project).choices if choice.key not in stored]
+    waiting = session.fetch(waiting_query(project, checkout_of(project)))
+    stored += [choice.key for choice in waiting.choices if choice.key not in stored]
     for kind, subject in changes.removed:
         if (kind, subject) not in stored and not (kind == Kind.ROUTE and subject in project.declined_routes):
             known = ", ".join(name for other_kind, name in stored if other_kind == kind) or "none"
@@ -279,6 +290,8 @@ def prepare_release(
     if not (dry_run or consent.asks or local_changes or secret_values or imports or search.project or search.paths):
         return release(is_plan=False), data_notes
     planned = release(is_plan=True)
+    if dry_run or not (secret_values or imports or shipment.has_archives or planned.files != files):
+        expect_check(session, planned)  # Nothing has to be uploaded before it.
     data = DataPlan() if dry_run else session.fetch(app_verbs.PLAN.query_of(planned))
     consent.settle(data.harms)
     if adopt.project and not dry_run and not data.copies:
@@ -302,7 +315,7 @@ def _with_images(
     session: ClientSession, project: Project, files: list[UnitFile], dry_run: bool, pull: bool
 ) -> _WithImages:
     """Build and pin the images, and examine their volumes and users while the built ones are still held."""
-    sources: dict[str, str] = {}
+    sources: dict[str, Present] = {}
     with ExitStack() as built_images:
         files = fix_images(
             session,

@@ -1,4 +1,4 @@
-"""Turns the options of ``app plan`` or ``app deploy`` into the arguments of a release."""
+"""Turns the options of ``app plan`` or ``app deploy`` into the arguments of a release, and submits those."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from actors.operator.verbs.app import DeployArguments
+from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs.app import AppPlan, DeployArguments
 from fleet.apps.choices import Choice
 from fleet.apps.project import Note, Project
 
 from ..session import ClientSession
-from . import _cluster_name, _first_deployment, loading
+from . import _cluster_name, _first_deployment, loading, progress, sites
 from ._own_project import can_ask
 from .consent import Consent, NewChoices
 from .folder import Units
@@ -69,6 +70,15 @@ def for_deployment(session: ClientSession, options: DeployOptions) -> tuple[Depl
         ignore_obstacles=options.ignore_obstacles,
     )
     return release, [*project.notes, *notes, *about_name]
+
+
+def submit(session: ClientSession, release: DeployArguments) -> AppPlan:
+    """Begin a release, and return its plan.  If it changes nothing, the application's status has come with that."""
+    session.expect(sites.query(release.name), progress.status_query(release.name), timeout=sites.ANSWER_S)
+    plan = session.fetch(app_verbs.DEPLOY.query_of(release))
+    if plan.changes:
+        session.drop_answers()
+    return plan
 
 
 def _load(

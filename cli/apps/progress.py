@@ -145,6 +145,11 @@ def follow(
     return row | {"canaries": followed.canaries, "live": followed.status.release, "way_back": followed.status.way_back}
 
 
+def status_query(name: str, since: str = "", within: float = POLL_S) -> Query[AppProgress]:
+    """Return the query for an application's progress.  By default, it is the first one of each follower."""
+    return Query(app_verbs.STATUS(name, since=since, within=within), AppProgress)
+
+
 class _StatusFollower(Follower[AppProgress]):
     """The base of the loops that long-poll an application's status until a subclass says that they are finished.
 
@@ -159,7 +164,7 @@ class _StatusFollower(Follower[AppProgress]):
 
     def question(self) -> Query[AppProgress]:
         within = min(POLL_S, max(0.0, self.deadline - time.monotonic()))
-        return Query(app_verbs.STATUS(self.name, since=self._token, within=within), AppProgress)
+        return status_query(self.name, self._token, within)
 
     def observe(self, status: AppProgress) -> Pulse:
         if status.state == "unknown":

@@ -10,8 +10,9 @@ from contextlib import suppress
 
 import msgspec
 
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs.app import Site
+from actors.operator.verbs.app import AppStatus, Site
 from fleet.troubles.report import some
 from kernel.host_port import host_of, is_loopback
 from transport.client import ClientTimeout, UnreachableError
@@ -28,10 +29,15 @@ LOOKUP_S = 2.0
 ANSWER_S = 10.0
 
 
+def query(name: str) -> Query[AppStatus]:
+    """Return the query of :func:`of_application`."""
+    return app_verbs.STATUS.query(name, sites=True)
+
+
 def of_application(session: ClientSession, name: str) -> list[Site]:
     """The checked sites; none if the cluster does not tell, which must not fail a deployment that has succeeded."""
     try:
-        return checked(session, session.try_fetch(app_verbs.STATUS.query(name, sites=True), ANSWER_S).sites)
+        return checked(session, session.try_fetch(query(name), ANSWER_S).sites)
     except RemoteError, ClientTimeout, UnreachableError:
         return []
 

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypedDict, Unpack
+from typing import Any, TypedDict, Unpack
 
+from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
+from actors.operator.verbs import cluster as cluster_verbs
+from actors.operator.verbs._app_project import FIND, FindArguments
 from fleet.apps.choices import Changes
 from fleet.apps.project import Project
 
@@ -46,6 +49,13 @@ class Target:
 
     def load(self, session: ClientSession, path: Path, **choices: Unpack[_Selection]) -> tuple[Project, Units]:
         """Read a project, and exit if the cluster refuses the target.  No image, file or secret is sent before that."""
-        project, units = loading.load(path, self.name, session=session, **choices)
-        session.call(app_verbs.CHECK_TARGET([], project.name, is_named=bool(self.name), is_clone=self.is_clone))
+        project, units = loading.load(path, self.name, session=session, next_queries=self._next_queries, **choices)
+        session.fetch(self._check(project.name))
         return project, units
+
+    def _check(self, application: str) -> Query[None]:
+        return app_verbs.CHECK_TARGET.query([], application, is_named=bool(self.name), is_clone=self.is_clone)
+
+    def _next_queries(self, application: str) -> list[Query[Any]]:
+        """Return what each plan and deployment asks when it has read its project."""
+        return [self._check(application), cluster_verbs.NAME.query(), FIND.query_of(FindArguments(application))]

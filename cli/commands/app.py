@@ -264,7 +264,7 @@ def app_deploy(session: ClientSession, options: DeployOptions) -> None:
         elif options.backup and (planned := session.fetch(app_verbs.PLAN.query_of(release))).changes:
             # A voter of the earlier version cannot let a release wait for its backup.
             release = replace(release, backed_up=back_up_now(session, release.name, planned.release))
-        plan = session.fetch(app_verbs.DEPLOY.query_of(release))
+        plan = preparation.submit(session, release)
     plan.warnings.extend(about_data)
     report = PlanReport(plan, Detail.of_options(options.as_json, options.verbose), notes)
     if preview is not None:

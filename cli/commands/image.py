@@ -59,7 +59,7 @@ def image_push(session: ClientSession, name: str, tag: str, path: Path | None, a
     """
     try:
         if path is None:
-            outcome = push_from_engine(session, docker.image_id(name), tag or name, False, not as_json)
+            outcome = push_from_engine(session, docker.inspect(name), tag or name, False, not as_json)
         else:
             with open_archive(path, name) as archive:
                 outcome = push(session, archive, tag or name, "", not as_json)

@@ -52,6 +52,11 @@ class Shipment:
         self._private: set[str] = set()  # digests
         self._kept: dict[Path, str] = {}  # versions that the cluster has
 
+    @property
+    def has_archives(self) -> bool:
+        """Whether :meth:`send` has anything to offer to the cluster."""
+        return bool(self._wanted)
+
     def read(self, files: list[UnitFile]) -> list[UnitFile]:
         """Add all files, and print the warnings; exits if a source cannot be read."""
         try:

@@ -1,7 +1,7 @@
 """Takes single layers from the user's engine, by letting it push the image to a registry on loopback.
 
 The engine asks for layers by the digests of their compressed data, and only its manifest tells which layers these are.
-A first push therefore declines all that the engine asks about.  If a wanted blob was among them, a second push gets it.
+Unless all are wanted, a first push declines what the engine asks about, and a second one gets what is still missing.
 """
 
 from __future__ import annotations
@@ -9,20 +9,19 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import subprocess
-from collections.abc import Callable, Collection, Mapping
-from contextlib import closing, suppress
+from collections.abc import Callable, Collection, Coroutine, Mapping
+from contextlib import AsyncExitStack, closing
 from pathlib import Path
 from typing import IO
 
 import msgspec
 from msgspec import Struct
 
-from . import docker
+from . import _programs, docker
+from ._engine_link import EngineLink, engine_link
 from ._receiver import REPOSITORY, Receiver
 from .archive import DAMAGE, Config, Layered
 
-_READ_BYTES = 64 * 1024
 #: The media type of the layers of an attestation, whose manifest an index lists beside the image's.
 _ATTESTATION = "application/vnd.in-toto+json"
 
@@ -73,43 +72,49 @@ class EngineImage(Layered):
     def _take(self, wanted: Collection[str], advance: Callable[[int], None]) -> bytes:
         """Store the wanted layers in the folder, and return the image's configuration."""
         try:
-            return asyncio.run(self._receive(wanted, Receiver(self._folder, advance)))
+            return asyncio.run(_unless_stopped(self._receive(wanted, Receiver(self._folder, advance))))
         except (OSError, msgspec.DecodeError) as error:
             raise NotPushed(f"the engine cannot push {self._id}: {error}") from None
 
     async def _receive(self, wanted: Collection[str], receiver: Receiver) -> bytes:
         with closing(receiver):
             await receiver.listen()
-            # An engine in a virtual machine or on another computer has another loopback, where a stranger may listen.
-            async with asyncio.timeout(docker.LOOK_S):
-                await _post("/auth", json.dumps(receiver.login))
-            if not receiver.is_reached:
-                raise NotPushed("the engine does not reach this computer's loopback")
-            tag = f"{receiver.address}/{REPOSITORY}:latest"
-            try:
-                docker.add_tag(self._id, tag)
-                return await self._push_wanted(wanted, receiver)
-            finally:
-                docker.remove_tag(tag)
+            repository = f"{receiver.address}/{REPOSITORY}"
+            async with AsyncExitStack() as on_failure, engine_link() as engine:
+                # An engine in a virtual machine or elsewhere has another loopback, where a stranger may listen.
+                async with asyncio.timeout(docker.LOOK_S):
+                    await engine.request("POST", "/auth", body=json.dumps(receiver.login))
+                if not receiver.is_reached:
+                    raise NotPushed("the engine does not reach this computer's loopback")
+                on_failure.callback(docker.remove_tags, [f"{repository}:latest"])
+                await engine.request("POST", f"/images/{self._id}/tag?repo={repository}&tag=latest")
+                config = await self._push_wanted(wanted, engine, receiver)
+                await engine.request("DELETE", f"/images/{repository}:latest?noprune=1")
+                on_failure.pop_all()
+        return config
 
-    async def _push_wanted(self, wanted: Collection[str], receiver: Receiver) -> bytes:
-        receiver.wants = lambda digest: digest == self._id  # In the classic store, this is the configuration.
-        config, blobs = await self._push(receiver)
+    async def _push_wanted(self, wanted: Collection[str], engine: EngineLink, receiver: Receiver) -> bytes:
+        wants_all = set(wanted) >= set(self._layers)
+        receiver.wants = lambda digest: wants_all or digest == self._id  # In the classic store, the configuration.
+        config, blobs = await self._push(engine, receiver)
         if not receiver.blobs.keys() >= {config, *(blobs[layer] for layer in wanted)}:
             unwanted = {blob for layer, blob in blobs.items() if layer not in wanted}
             receiver.wants = lambda digest: digest not in unwanted
-            config, blobs = await self._push(receiver)
+            config, blobs = await self._push(engine, receiver)
         self._files |= {layer: receiver.blobs[blob] for layer, blob in blobs.items() if blob in receiver.blobs}
         if config not in receiver.blobs or not self._files.keys() >= set(wanted):
             raise NotPushed(f"the engine has left out parts of {self._id}")
         return receiver.blobs[config].read_bytes()
 
-    async def _push(self, receiver: Receiver) -> tuple[str, dict[str, str]]:
-        """Push once.  Return the digest of the configuration, and for each layer that of its compressed data."""
+    async def _push(self, engine: EngineLink, receiver: Receiver) -> tuple[str, dict[str, str]]:
+        """Push once.  Return the digest of the configuration, and for each layer that of its compressed data.
+
+        ``docker push`` would need the password in the user's configuration.
+        """
         receiver.manifests.clear()
         login = base64.urlsafe_b64encode(json.dumps(receiver.login).encode()).decode()
         path = f"/images/{receiver.address}/{REPOSITORY}/push?tag=latest"
-        pushing = asyncio.create_task(_post(path, "", f"X-Registry-Auth: {login}"))
+        pushing = asyncio.create_task(engine.request("POST", path, f"X-Registry-Auth: {login}"))
         failing = asyncio.create_task(receiver.has_failed.wait())
         try:
             await asyncio.wait((pushing, failing), return_when=asyncio.FIRST_COMPLETED)
@@ -117,6 +122,9 @@ class EngineImage(Layered):
             pushing.cancel()
             failing.cancel()
             await asyncio.gather(pushing, failing, return_exceptions=True)
+        if receiver.has_failed.is_set():
+            raise NotPushed(f"a layer of {self._id} has not arrived")
+        pushing.result()
         manifests = [msgspec.json.decode(data, type=_Manifest) for data in receiver.manifests]
         images = [
             (one.config.digest, [layer.digest for layer in one.layers or ()])
@@ -129,30 +137,9 @@ class EngineImage(Layered):
         return config, dict(zip(self._layers, blobs, strict=True))
 
 
-async def _post(path: str, body: str, *headers: str) -> None:
-    """Send a request to the engine of the user's context, and wait until it has been carried out.
-
-    ``docker push`` would need the password in the user's configuration.  The engine gives up when this process ends.
-    """
-    head = (f"POST {path} HTTP/1.0", "Host: docker", "Content-Type: application/json", f"Content-Length: {len(body)}")
-    process = await asyncio.create_subprocess_exec(
-        docker.program(),
-        "system",
-        "dial-stdio",
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
-    )
-    assert process.stdin is not None
-    assert process.stdout is not None
-    try:
-        process.stdin.write("\r\n".join((*head, *headers, "", body)).encode())
-        while await process.stdout.read(_READ_BYTES):
-            pass
-    except asyncio.CancelledError:
-        with suppress(ProcessLookupError):
-            process.kill()
-        raise
-    finally:
-        process.stdin.close()
-        await process.wait()
+async def _unless_stopped(work: Coroutine[None, None, bytes]) -> bytes:
+    task = asyncio.create_task(work)
+    while not task.done():
+        _programs.raise_if_stopped()  # The end of the loop cancels the task.
+        await asyncio.wait([task], timeout=_programs.LOOK_S)
+    return task.result()

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import os
+import selectors
 import signal
 import subprocess
 import threading
+from collections.abc import Iterator
 from concurrent.futures import CancelledError
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from typing import IO, Any
 
 from runners.machine import processes
 
 #: Once a thread's event is set, its program is ended, and it starts no other.
 STOP = ContextVar[threading.Event]("stop")
 #: Seconds between two looks at that event, and those that a program has to end by itself.
-_LOOK_S = 0.2
+LOOK_S = 0.2
 _GRACE_S = 5.0
+_READ_BYTES = 1024 * 1024
 
 
 def raise_if_stopped() -> None:
@@ -27,19 +31,39 @@ def raise_if_stopped() -> None:
 
 def outcome_of(process: subprocess.Popen[str]) -> subprocess.CompletedProcess[str]:
     """Wait for a program.  If the wait is stopped or interrupted, end the program and its children."""
+    with ending(process):
+        while True:
+            with suppress(subprocess.TimeoutExpired):
+                output, _ = process.communicate(timeout=LOOK_S)
+                return subprocess.CompletedProcess(process.args, process.returncode, output)
+            raise_if_stopped()
+
+
+def parts_of(output: IO[bytes]) -> Iterator[bytes]:
+    """Yield what a program writes to a pipe, unless this thread is stopped."""
+    with selectors.DefaultSelector() as selector:
+        selector.register(output, selectors.EVENT_READ)
+        while True:
+            raise_if_stopped()
+            if selector.select(LOOK_S):
+                part = os.read(output.fileno(), _READ_BYTES)
+                if not part:
+                    return
+                yield part
+
+
+@contextmanager
+def ending(process: subprocess.Popen[Any]) -> Iterator[None]:
+    """End a program and its children, if it still runs when the block is left."""
     with process:
         try:
-            while True:
-                with suppress(subprocess.TimeoutExpired):
-                    output, _ = process.communicate(timeout=_LOOK_S)
-                    return subprocess.CompletedProcess(process.args, process.returncode, output)
-                raise_if_stopped()
+            yield
         finally:
             if process.poll() is None:
                 _end(process)
 
 
-def _end(process: subprocess.Popen[str]) -> None:
+def _end(process: subprocess.Popen[Any]) -> None:
     """Older versions of ``docker`` pass no signal on to buildx.
 
     The programs have no process group of their own, because ssh could then not ask for a passphrase.

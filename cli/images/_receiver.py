@@ -9,7 +9,7 @@ import asyncio
 import hashlib
 import re
 import secrets
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import parse_qs
@@ -17,9 +17,10 @@ from urllib.parse import parse_qs
 from fleet.images import manifest
 from runners.images._loopback import LoopbackRegistry, Request, refusal, response_head
 
+from ._http_body import body_of
+
 REPOSITORY = "argosy/outgoing"
 _PATH = re.compile(rf"/v2/{REPOSITORY}/(manifests|blobs/uploads|blobs)/([\w:.-]*)")
-_READ_BYTES = 1024 * 1024
 
 
 class Receiver(LoopbackRegistry):
@@ -63,7 +64,7 @@ class Receiver(LoopbackRegistry):
                 await self._append(name, request)
                 return self._complete(name, parse_qs(request.query).get("digest", [""])[0])
             case "PUT", "manifests":
-                self.manifests.append(b"".join([part async for part in _body(request)]))
+                self.manifests.append(b"".join([part async for part in body_of(request.headers, request.body)]))
                 return _empty(HTTPStatus.CREATED, f"Docker-Content-Digest: {manifest.digest_of(self.manifests[-1])}")
             case "HEAD", _:
                 return _empty(HTTPStatus.NOT_FOUND)
@@ -72,7 +73,7 @@ class Receiver(LoopbackRegistry):
     async def _append(self, upload: str, request: Request) -> int:
         """Add the body of a request to an upload, and return the size of that."""
         with (self._folder / upload).open("ab") as file:
-            async for part in _body(request):
+            async for part in body_of(request.headers, request.body):
                 self._uploads[upload].update(part)
                 self._advance(file.write(part))
             return file.tell()
@@ -92,21 +93,3 @@ def _empty(status: HTTPStatus, *headers: str) -> bytes:
 def _accepted(upload: str, size: int) -> bytes:
     location = f"Location: /v2/{REPOSITORY}/blobs/uploads/{upload}"
     return _empty(HTTPStatus.ACCEPTED, location, f"Docker-Upload-UUID: {upload}", f"Range: 0-{max(size - 1, 0)}")
-
-
-async def _body(request: Request) -> AsyncIterator[bytes]:
-    """The parts of a body.  The classic image store compresses while it sends, and therefore sends chunks."""
-    if request.headers.get("transfer-encoding") != "chunked":
-        async for part in _exactly(request.body, int(request.headers.get("content-length", 0))):
-            yield part
-        return
-    while size := int(await request.body.readline(), 16):
-        async for part in _exactly(request.body, size):
-            yield part
-        await request.body.readline()
-    await request.body.readline()
-
-
-async def _exactly(reader: asyncio.StreamReader, size: int) -> AsyncIterator[bytes]:
-    for offset in range(0, size, _READ_BYTES):
-        yield await reader.readexactly(min(_READ_BYTES, size - offset))

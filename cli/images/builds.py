@@ -1,6 +1,6 @@
-"""Builds the images of ``.build`` files at the same time, and hands each over as soon as it is built.
+"""Builds the images of ``.build`` files at the same time.
 
-Only the calling thread uses the session.  Each other thread runs ``docker`` for one build, and changes only that one.
+Each thread runs ``docker`` for one build, and changes only that one.
 """
 
 from __future__ import annotations
@@ -10,10 +10,11 @@ import random
 import sys
 import tempfile
 import threading
-from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor, as_completed
-from contextlib import ExitStack, suppress
+from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
@@ -36,6 +37,7 @@ _PAUSE_S = 2.0
 #: How many more builds than cores run at once.  Much of a build is waiting for downloads and for the engine.
 _WAITING_BUILDS = 8
 _LIMIT_VARIABLE = "COMPOSE_PARALLEL_LIMIT"
+_UNBUILT = docker.Present("")
 
 
 @dataclass(eq=False)
@@ -51,8 +53,8 @@ class Build:
     #: The project's builds whose images it reads, by tag, and the other images that it reads.
     bases: dict[str, Build] = field(default_factory=dict)
     foreign_images: set[str] = field(default_factory=set)
-    #: The image's id in the engine, and a context from which a separate builder can read it.
-    source: str = ""
+    #: The image in the engine, and a context from which a separate builder can read it.
+    image: docker.Present = _UNBUILT
     layout: str = ""
     warnings: list[str] = field(default_factory=list)
     held: ExitStack = field(default_factory=ExitStack)
@@ -117,17 +119,26 @@ class Builder:
             one for one in builds if refresh and one.wanted.may_pull and "--pull" not in one.wanted.options
         }
         self._bases = {base for build in builds for base in build.bases.values()}
-        self._options = docker.build_options()
-        self._is_classic = "--load" not in self._options
+        # Asking costs as much as a cached build.  A single build needs it only if the user has chosen a builder.
+        needs_options = len(builds) > 1 or bool(os.environ.get("BUILDX_BUILDER"))
+        self._loads = needs_options and "--load" in self._options
+        self._is_classic = needs_options and not self._loads
         self._is_separate = bool(self._bases or self._refreshed) and docker.has_separate_builder()
         self._stop = threading.Event()
         self._failures: list[Exception] = []
+        self._own_tags: list[str] = []
 
-    def run(self, send: Callable[[Build], None], held: ExitStack) -> None:
-        """Build all images, and call ``send`` with each.  The engine keeps them until ``held`` is closed.
+    @cached_property
+    def _options(self) -> set[str]:
+        return docker.build_options()
 
-        The first failure ends all builds, and is raised.
+    @contextmanager
+    def running(self, held: ExitStack) -> Iterator[set[Future[Build]]]:
+        """Build all images while the block lasts.  The engine keeps them until ``held`` is closed.
+
+        The first failure ends all builds, and is what each of their futures raises.
         """
+        held.callback(docker.remove_tags, self._own_tags)
         threads = ThreadPoolExecutor(self._limit(), initializer=_programs.STOP.set, initargs=(self._stop,))
         self._pull_bases()
         futures: dict[Build, Future[Build]] = {}
@@ -136,10 +147,7 @@ class Builder:
             for build, earlier in self._predecessors().items():
                 held.enter_context(build.held)
                 futures[build] = threads.submit(self._run_after, [futures[one] for one in earlier], build)
-            for future in as_completed(futures.values()):
-                if self._failures:
-                    raise self._failures[0]
-                send(future.result())
+            yield set(futures.values())
         finally:
             self._stop.set()
             threads.shutdown(cancel_futures=True)
@@ -214,22 +222,23 @@ class Builder:
             is_own = isinstance(error, docker.ImageError)
             self._failures.append(docker.ImageError(f"{build.unit}: {error}") if is_own else error)
             self._stop.set()
-            raise
+        if self._failures:
+            raise self._failures[0]
         return build
 
     def _build(self, build: Build) -> None:
         layouts = {tag: base.layout for tag, base in build.bases.items() if base.layout}
         build.wanted = docker.with_contexts(build.wanted, layouts)
         if build in self._refreshed and self._needs_pull_option(build):
-            build.source = self._build_on_newest(build)
+            build.image = self._build_on_newest(build)
         else:
-            build.source = self._build_on_bases(build, build.wanted)
+            build.image = self._build_on_bases(build, build.wanted)
         if self._is_separate and build in self._bases:
             layout = Path(build.held.enter_context(tempfile.TemporaryDirectory(prefix="argosy-base-")))
             with suppress(docker.ImageError):  # 'docker build' may use the engine's builder all the same.
                 build.layout = docker.export_layout(build.name, build.wanted, build.folder, layout)
 
-    def _build_on_newest(self, build: Build) -> str:
+    def _build_on_newest(self, build: Build) -> docker.Present:
         with suppress(docker.ImageError):
             return self._build_on_bases(build, replace(build.wanted, options=[*build.wanted.options, "--pull"]))
         image = self._build_on_bases(build, build.wanted)
@@ -237,7 +246,7 @@ class Builder:
         build.warnings.append(f"warning: {build.name}: a base image cannot be pulled, {outcome}")
         return image
 
-    def _build_on_bases(self, build: Build, wanted: build_file.BuildFile) -> str:
+    def _build_on_bases(self, build: Build, wanted: build_file.BuildFile) -> docker.Present:
         """Build an image on this command's base images, although its Dockerfile names them by tags that others move."""
         shows_output = len(self._builds) == 1 and sys.stderr.isatty()
         for attempt in range(BUILD_TRIES):
@@ -245,11 +254,11 @@ class Builder:
                 build.warnings.append(f"{build.name}: another command replaced its base image, so it was built again")
                 self._stop.wait(random.SystemRandom().uniform(0, _PAUSE_S * 2 ** (attempt - 1)))
             for tag, base in build.bases.items():
-                docker.add_tag(base.source, tag)
+                docker.add_tag(base.image.id, tag)
             image = docker.build(
-                build.name, wanted, build.folder, build.local_tags, build.held, self._options, shows_output
+                build.name, wanted, build.folder, build.local_tags, self._own_tags, self._loads, shows_output
             )
-            if all(docker.image_id(tag) == base.source for tag, base in build.bases.items()):
+            if all(docker.inspect(tag).id == base.image.id for tag, base in build.bases.items()):
                 return image
         problem = f"other builds keep replacing {', '.join(build.bases)}"
         raise docker.ImageError(f"{build.folder / build.name}: {problem}; repeat the command when they have ended")

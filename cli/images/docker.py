@@ -9,8 +9,9 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, nullcontext
+from contextvars import Context
 from dataclasses import replace
 from pathlib import Path
 from typing import IO
@@ -35,7 +36,6 @@ _OWN_REPOSITORY = "localhost/argosy-build"
 #: The version of the engine's API from which ``docker save`` takes ``--platform``.
 _SAVES_PLATFORM_SINCE = (1, 48)
 _CONTEXT = "--build-context="
-_READ_BYTES = 1024 * 1024
 #: The start of a step in the output of the classic builder or of BuildKit.
 _STEP = re.compile(r"^(?:Step |#\d+ \[(?:\S+ +)*? *)(\d+/\d+)", re.MULTILINE)
 
@@ -44,32 +44,38 @@ class ImageError(Exception):
     """An image cannot be built or read; the text names the cause and the remedy."""
 
 
-class Present(msgspec.Struct, frozen=True, rename="pascal"):
-    """An image in the user's engine."""
-
-    id: str
-    os: str
-    architecture: str
-    repo_tags: list[str] | None = None
-    #: where it was pulled from, as ``NAME@DIGEST``; the containerd store also lists built images here
-    repo_digests: list[str] | None = None
-
-
 class _Layers(msgspec.Struct, frozen=True, rename="pascal"):
     layers: list[str] | None = None
 
 
-class Contents(msgspec.Struct, frozen=True, rename="pascal"):
-    """What an image in the user's engine consists of."""
+class _Settings(msgspec.Struct, frozen=True, rename="pascal"):
+    user: str | None = None
+    volumes: dict[str, object] | None = None
 
-    size: int
+
+class Present(msgspec.Struct, frozen=True, rename="pascal"):
+    """An image in the user's engine."""
+
+    id: str
+    os: str = ""
+    architecture: str = ""
     repo_tags: list[str] | None = None
+    #: where it was pulled from, as ``NAME@DIGEST``; the containerd store also lists built images here
+    repo_digests: list[str] | None = None
+    variant: str = ""
+    size: int = 0
     root_fs: _Layers = msgspec.field(name="RootFS", default=_Layers())
+    config: _Settings | None = None
 
     @property
     def layers(self) -> list[str]:
         """The digests of the uncompressed layers, from the bottom up."""
         return self.root_fs.layers or []
+
+    @property
+    def volumes(self) -> list[str]:
+        """The paths that it declares with VOLUME."""
+        return list((self.config or _Settings()).volumes or ())
 
 
 def program() -> str:
@@ -102,12 +108,12 @@ def _run(
     return _programs.outcome_of(process)
 
 
-def image_id(image: str) -> str:
-    """The id of an image in the user's engine."""
-    done = _run("image", "inspect", "--format={{.Id}}", "--", image)
+def inspect(image: str) -> Present:
+    """Return what the user's engine knows of an image."""
+    done = _run("image", "inspect", "--format={{json .}}", "--", image)
     if done.returncode:
         raise ImageError(f"{image} cannot be read from the engine: {done.stdout.strip()}")
-    return done.stdout.split()[-1]
+    return msgspec.json.decode(done.stdout.rstrip().rpartition("\n")[2], type=Present)
 
 
 def native_platform() -> str:
@@ -128,25 +134,14 @@ def present(images: list[str]) -> dict[str, Present]:
     return {names.canonical(tag): one for one in found for tag in one.repo_tags or ()}
 
 
-def volumes(image: str) -> list[str]:
-    """The paths that an image declares with VOLUME."""
-    done = _run("image", "inspect", "--format={{json .Config}}", "--", image)
-    if done.returncode:
-        raise ImageError(f"{image} cannot be examined: {done.stdout.strip()}")
-    return list((msgspec.json.decode(done.stdout.splitlines()[-1]) or {}).get("Volumes") or ())
-
-
-def account(image: str, user: str) -> Account | None:
+def account(image: Present, user: str) -> Account | None:
     """The ids of a user in an image, by default of its own; None if they cannot be found."""
-    done = _run("image", "inspect", "--format={{json .}}", "--", image)
-    if done.returncode:
-        return None
-    found = msgspec.json.decode(done.stdout.splitlines()[-1])
-    user = user or (found.get("Config") or {}).get("User") or ""
+    user = user or (image.config or _Settings()).user or ""
     if is_root(user):
         return Account(0, 0)
-    platform = "/".join(filter(None, map(found.get, ("Os", "Architecture", "Variant"))))
-    made = _run("create", "--pull=never", "--network=none", "--entrypoint=none", f"--platform={platform}", "--", image)
+    platform = "/".join(filter(None, (image.os, image.architecture, image.variant)))
+    options = ("--pull=never", "--network=none", "--entrypoint=none", f"--platform={platform}")
+    made = _run("create", *options, "--", image.id)
     probe = re.search(r"^[0-9a-f]{64}$", made.stdout, re.MULTILINE)
     if probe is None:
         return None
@@ -165,14 +160,6 @@ def _text_in(container: str, path: str) -> str:
             return ""
         with copy.open("rb") as file:
             return file.read(ACCOUNTS_BYTES_MAX).decode(errors="replace")
-
-
-def contents(image: str) -> Contents:
-    """The layers, the tags and the size of an image."""
-    done = _run("image", "inspect", "--format={{json .}}", "--", image)
-    if done.returncode:
-        raise ImageError(f"{image} cannot be read from the engine: {done.stdout.strip()}")
-    return msgspec.json.decode(done.stdout.rstrip().rpartition("\n")[2], type=Contents)
 
 
 def save(image: str, path: Path, advance: Callable[[int], None] = lambda size: None) -> None:
@@ -201,16 +188,14 @@ def _save(image: str, path: Path, advance: Callable[[int], None], *options: str)
     """Run ``docker save``, and return its error, which is empty if it has succeeded."""
     command = [program(), "image", "save", *options, "--", image]
     try:
-        with (
-            path.open("wb") as archive,
-            tempfile.TemporaryFile("w+", errors="replace") as errors,
-            subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors) as process,
-        ):
-            assert process.stdout is not None
-            while part := process.stdout.read(_READ_BYTES):
-                advance(archive.write(part))
-            if not process.wait():
-                return ""
+        with path.open("wb") as archive, tempfile.TemporaryFile("w+", errors="replace") as errors:
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors)
+            with _programs.ending(process):
+                assert process.stdout is not None
+                for part in _programs.parts_of(process.stdout):
+                    advance(archive.write(part))
+                if not process.wait():
+                    return ""
             errors.seek(0)
             return errors.read().strip() or f"exit status {process.returncode}"
     except OSError as error:
@@ -232,9 +217,10 @@ def pull(image: str, platform: str) -> None:
         raise ImageError(done.stdout.strip().rpartition("\n")[2] or f"exit status {done.returncode}")
 
 
-def remove_tag(name: str) -> None:
-    """Remove a tag, if it exists.  The engine deletes an image that has no other."""
-    _run("image", "rm", "--no-prune", "--", name)
+def remove_tags(tags: Sequence[str]) -> None:
+    """Remove the tags that exist, even if this thread is stopped.  The engine deletes an image that has no other."""
+    if tags:
+        Context().run(_run, "image", "rm", "--no-prune", "--", *tags)
 
 
 def build_options() -> set[str]:
@@ -247,22 +233,33 @@ def build(
     wanted: BuildFile,
     folder: Path,
     tags: list[str],
-    held: ExitStack | None = None,
-    known_options: Collection[str] = (),
+    own_tags: list[str] | None = None,
+    loads: bool = False,
     shows_output: bool = False,
-) -> str:
-    """Build the image of the file ``name`` in ``folder``, and return its id.
+) -> Present:
+    """Build the image of the file ``name`` in ``folder``.
 
     Another command may move ``tags`` at any time, and an engine may delete an image that has lost its last tag.  The
-    image therefore also has a tag of its own, until ``held`` is closed.
+    image therefore also gets a tag of its own.  If there is a list of ``own_tags``, the caller removes those.
+
+    A separate builder keeps the image to itself without ``--load``, which the classic builder refuses.  ``loads`` says
+    that the option is known to exist.  Otherwise it is only used if the image turns out to be missing.
     """
     own_tag = f"{_OWN_REPOSITORY}:{secrets.token_hex(12)}"
-    # Most builders of buildx leave the image in their cache unless they get this option.  The classic one lacks it.
-    load = ["--load"] if "--load" in known_options else []
+    tag_options = [f"--tag={tag}" for tag in (own_tag, *tags)]
     with ExitStack() as stack:
-        (held or stack).callback(remove_tag, own_tag)  # A build that is ended may have set it already.
-        _build(name, wanted, folder, [*load, *(f"--tag={tag}" for tag in (own_tag, *tags))], shows_output)
-        return image_id(own_tag)  # with BuildKit and the containerd store, --iidfile has a digest that is no id
+        if own_tags is None:
+            stack.callback(remove_tags, [own_tag])
+        else:
+            own_tags.append(own_tag)  # A build that is ended may have set it already.
+        _build(name, wanted, folder, ["--load", *tag_options] if loads else tag_options, shows_output)
+        try:
+            return inspect(own_tag)  # with BuildKit and the containerd store, --iidfile has a digest that is no id
+        except ImageError:
+            if loads or "--load" not in build_options():
+                raise
+        _repeat(name, wanted, folder, "--load", *tag_options)
+        return inspect(own_tag)
 
 
 def export_cache(name: str, wanted: BuildFile, folder: Path, targets: Sequence[str]) -> None:

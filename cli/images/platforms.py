@@ -6,7 +6,9 @@ import os
 from dataclasses import replace
 from functools import cached_property
 
+from actors.operator.verb import Query
 from actors.operator.verbs import image as image_verbs
+from actors.operator.verbs.image import Resolution
 from fleet.images import manifest
 from fleet.unitfile.container.build_file import BuildFile
 from transport.client import ClientTimeout, UnreachableError
@@ -14,6 +16,11 @@ from transport.errors import RemoteError
 
 from ..session import ClientSession, warn
 from . import docker
+
+
+def query(application: str) -> Query[Resolution]:
+    """Return the query for the platforms of the machines, and of an application's images."""
+    return image_verbs.RESOLVE.query(application, [])
 
 
 class DefaultPlatform:
@@ -35,7 +42,7 @@ class DefaultPlatform:
         if not (native := docker.native_platform()):
             return ""
         try:
-            cluster = self._session.try_fetch(image_verbs.RESOLVE.query(self._application, []))
+            cluster = self._session.try_fetch(query(self._application))
         except RemoteError, ClientTimeout, UnreachableError:  # the push reports it, and refuses an unfit image
             return ""
         platform = manifest.cross_platform(native, cluster.architectures, cluster.deployed_platforms)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from actors.images.pins import named_images, with_pins
+from actors.images.pins import Named, named_images, with_pins
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import image as image_verbs
 from actors.operator.verbs.image import Pull, Resolution, Resolved, Wanted
@@ -16,10 +16,10 @@ from fleet.sizes import format_size
 from fleet.unitfile.secrets import registry_of
 
 from ..session import FAILED, ClientSession, die, warn
-from . import docker
-from .platforms import DefaultPlatform
+from . import docker, platforms
 lazy from .builds import Build, Builder, read_builds
 lazy from .push import Outcome, push_from_engine
+lazy from .sending import Sender
 
 #: Seconds that the cluster has to find the digest of one image.
 RESOLVE_S = 30.0
@@ -27,8 +27,8 @@ RESOLVE_S = 30.0
 
 def build_images(session: ClientSession, files: list[UnitFile], dry_run: bool = False) -> list[UnitFile]:
     """Build the images of ``.build`` files, push them with their ``ImageTag=``, and fix them; exits on an error."""
-    with ExitStack() as held:
-        built = _build(session, files, "", dry_run, held)
+    with ExitStack() as held, _exiting():
+        built = _build(session, _builds_of(session, files, "", {}, {}), "", dry_run, held)
     return [built.pinned(file) for file in files]
 
 
@@ -39,7 +39,7 @@ def fix_images(
     dry_run: bool,
     refresh: bool = False,
     secrets: Mapping[str, bytes] | None = None,
-    sources: dict[str, str] | None = None,
+    sources: dict[str, docker.Present] | None = None,
     build_variables: Mapping[str, str] | None = None,
     held: ExitStack | None = None,
     build_caches: Mapping[str, list[str]] | None = None,
@@ -50,29 +50,46 @@ def fix_images(
     stored unit keeps its digest for the tag of a registry, unless ``refresh`` or its ``Pull=`` asks for the newest.
     ``refresh`` also pulls the base images of builds.
     ``secrets``: the project's, for the arguments of builds.  ``sources`` receives, for each image that comes from the
-    client's engine, its name there.  ``build_variables``: those that the secrets of builds come from.  The
+    client's engine, what that knows of it.  ``build_variables``: those that the secrets of builds come from.  The
     engine keeps the built images until ``held`` is closed.  ``build_caches``: by ``.build`` file, where its cache is
     exported to; a dry run exports none.
     """
-    with ExitStack() as stack:
-        caches = None if dry_run else build_caches
-        built = _build(session, files, application, dry_run, held or stack, refresh, secrets, build_variables, caches)
-    files = [built.pinned(file) for file in files]
-    named = [named_images(file) for file in files]
-    pins: dict[str, str] = {}
+    with _exiting():
+        builds = _builds_of(session, files, application, secrets or {}, build_variables or {})
+    own_tags = {names.canonical(tag) for build in builds for tag in build.local_tags}
+    unfixed = [one for file in files for one in named_images(file).values() if _is_tag(one)]
     wanted = []
     must_be_new = set[str]()
-    for one in (one for of_file in named for one in of_file.values() if one.image and "@" not in one.image):
-        if pin := built.by_tag.get(names.canonical(one.image)):
-            pins[one.unit] = pin
-        else:
-            wanted.append(Wanted(one.unit, one.image, _pull(one.container.pull, refresh)))
-            if wanted[-1].pull is Pull.ALWAYS and (refresh or one.container.pull == "always"):  # "newer" may fail
-                must_be_new.add(one.unit)
-    pins |= _resolve(session, application, wanted, dry_run, built.sources, must_be_new) if wanted else {}
+    for one in (one for one in unfixed if names.canonical(one.image) not in own_tags):
+        wanted.append(Wanted(one.unit, one.image, _pull(one.container.pull, refresh)))
+        if wanted[-1].pull is Pull.ALWAYS and (refresh or one.container.pull == "always"):  # "newer" may fail
+            must_be_new.add(one.unit)
+    found = _ask_cluster(session, application, wanted) if wanted else None
+    with ExitStack() as stack, _exiting():
+        built = _build(session, builds, application, dry_run, held or stack, refresh, None if dry_run else build_caches)
+    pins = {one.unit: built.by_tag.get(names.canonical(one.image), "") for one in unfixed}
+    if found is not None:
+        pins |= _resolve(session, application, wanted, found, dry_run, built.sources, must_be_new)
     if sources is not None:
         sources |= built.sources
-    return [with_pins(file, own, lambda one: pins.get(one.unit, "")) for file, own in zip(files, named, strict=True)]
+
+    def pin_of(one: Named) -> str:
+        return pins.get(one.unit, "")
+
+    return [with_pins(file, named_images(file), pin_of) for file in map(built.pinned, files)]
+
+
+def _is_tag(named: Named) -> bool:
+    """Return whether a unit names its image by a tag that is the same everywhere, and not by a digest or a build."""
+    return bool(named.image) and "@" not in named.image and not named.written.endswith(".build")
+
+
+@contextmanager
+def _exiting() -> Iterator[None]:
+    try:
+        yield
+    except docker.ImageError as error:
+        die(str(error), FAILED)
 
 
 def _pull(policy: str, refresh: bool) -> Pull:
@@ -83,17 +100,18 @@ def _resolve(
     session: ClientSession,
     application: str,
     wanted: list[Wanted],
+    found: Resolution,
     dry_run: bool,
-    sources: dict[str, str],
+    sources: dict[str, docker.Present],
     must_be_new: set[str],
 ) -> dict[str, str]:
     """The image of each unit; exits if one of ``must_be_new`` would keep the digest that its registry gave before."""
-    found = _ask_cluster(session, application, wanted)
     answers = dict(zip(wanted, found.images, strict=True))
+    borrowed = sorted({one.image for one, got in answers.items() if names.is_borrowed(got.image)})
+    session.expect(*(image_verbs.SHOW.query(names.borrowed(application, image)) for image in borrowed))
     answers |= _ask_again(session, application, answers)
     local = {one.image for one, got in answers.items() if "@" not in got.image or names.is_borrowed(got.image)}
-    own = _borrow(session, application, sorted(local), found.architectures, dry_run) if local else {}
-    sources |= {pinned: image for image, pinned in own.items()}
+    own = _borrow(session, application, sorted(local), found.architectures, dry_run, sources) if local else {}
     _warn_of_own_copies({wish: answer for wish, answer in answers.items() if wish.image in own})
     answers |= {one: Resolved(own[one.image]) for one in wanted if one.image in own}
     for one, answer in answers.items():
@@ -159,7 +177,12 @@ def _warn_of_own_copies(answers: Mapping[Wanted, Resolved]) -> None:
 
 
 def _borrow(
-    session: ClientSession, application: str, images: list[str], architectures: list[str], dry_run: bool
+    session: ClientSession,
+    application: str,
+    images: list[str],
+    architectures: list[str],
+    dry_run: bool,
+    sources: dict[str, docker.Present],
 ) -> dict[str, str]:
     """Push those images that the client's engine has, if the machines can run them; returns their new names."""
     present = docker.present(images)
@@ -167,17 +190,14 @@ def _borrow(
     for image in images:
         own = present.get(names.canonical(image))
         if own is not None and any(manifest.runs_on(f"{own.os}/{own.architecture}", one) for one in architectures):
-            try:
-                outcome = _push(session, own.id, names.borrowed(application, image), dry_run)
-            except docker.ImageError as error:
-                die(str(error), FAILED)
+            with _exiting():
+                outcome = push_from_engine(
+                    session, own, names.borrowed(application, image), dry_run, shows_progress=True
+                )
             _report(image, outcome)
             pins[image] = outcome.pinned
+            sources[outcome.pinned] = own
     return pins
-
-
-def _push(session: ClientSession, source: str, tag: str, dry_run: bool) -> Outcome:
-    return push_from_engine(session, source, tag, dry_run, shows_progress=True)
 
 
 def _report(subject: str, outcome: Outcome) -> None:
@@ -192,8 +212,8 @@ class _Built:
     by_file: dict[Path, str] = field(default_factory=dict)
     #: by their ImageTag=
     by_tag: dict[str, str] = field(default_factory=dict)
-    #: their names in the client's engine
-    sources: dict[str, str] = field(default_factory=dict)
+    #: the same images in the client's engine
+    sources: dict[str, docker.Present] = field(default_factory=dict)
 
     def pinned(self, file: UnitFile) -> UnitFile:
         """The file with the images that it has built."""
@@ -207,40 +227,46 @@ def _has_build(file: UnitFile) -> bool:
     return any(path.endswith(".build") for path in file.paths)
 
 
-def _build(
+def _builds_of(
     session: ClientSession,
     files: list[UnitFile],
+    application: str,
+    secrets: Mapping[str, bytes],
+    variables: Mapping[str, str],
+) -> list[Build]:
+    """Read the files' builds, and have the session expect what :func:`_build` asks; raises ``ImageError``."""
+    if not any(map(_has_build, files)):
+        return []
+    builds = read_builds(filter(_has_build, files), application, secrets, variables)
+    session.expect(platforms.query(application), *(image_verbs.SHOW.query(build.tag) for build in builds))
+    return builds
+
+
+def _build(
+    session: ClientSession,
+    builds: list[Build],
     application: str,
     dry_run: bool,
     held: ExitStack,
     refresh: bool = False,
-    secrets: Mapping[str, bytes] | None = None,
-    variables: Mapping[str, str] | None = None,
     caches: Mapping[str, list[str]] | None = None,
 ) -> _Built:
-    """Build the files' images, and push each while the others are built; exits on an error."""
+    """Build the images, and push each while the others are built; raises ``ImageError``."""
     built = _Built()
-    if not any(map(_has_build, files)):
+    if not builds:
         return built
-    outcomes: dict[Build, Outcome] = {}
-
-    def send(build: Build) -> None:
-        outcomes[build] = _push(session, build.source, build.tag, dry_run)
-
-    try:
-        builds = read_builds(filter(_has_build, files), application, secrets or {}, variables or {})
-        platform = DefaultPlatform(session, application)
-        for build in builds:
-            build.wanted = platform.applied(build.wanted)
-        builder = Builder(builds, refresh)
-        builder.run(send, held)
-        builder.export_caches(caches or {})
-    except docker.ImageError as error:
-        die(str(error), FAILED)
+    platform = platforms.DefaultPlatform(session, application)
+    for build in builds:
+        build.wanted = platform.applied(build.wanted)
+    pushed = {build: session.fetch(image_verbs.SHOW.query(build.tag)) for build in builds}
+    builder = Builder(builds, refresh)
+    with builder.running(held) as futures:
+        outcomes = Sender(session, pushed, dry_run).run(futures)
+    builder.export_caches(caches or {})
     for build in builds:  # This order does not depend on which build was faster.
         _report(build.name, outcomes[build])
         pin = outcomes[build].pinned
         built.by_file[build.folder / build.name] = pin
         built.by_tag |= dict.fromkeys(map(names.canonical, build.local_tags), pin)
-        built.sources[pin] = build.source
+        built.sources[pin] = build.image
     return built

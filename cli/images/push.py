@@ -3,27 +3,29 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct
 
-from actors.blobs.kinds import LAYER
-from actors.images.layers import packed
+from actors.operator.verb import Query
 from actors.operator.verbs import image as image_verbs
-from actors.operator.verbs.image import Begun, PushArguments
-from fleet.images import names
+from actors.operator.verbs.image import Begun, PushArguments, Pushed
+from fleet.images import manifest, names
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.blobs.kinds import LAYER
+lazy from actors.images.layers import packed
 
 from ..output import show
 from ..output._pulse import pulse
 from ..session import ClientSession, warn
 from . import docker
-from ._engine_image import EngineImage, NotPushed
-from .archive import Layered, open_archive
+lazy from ._engine_image import EngineImage, NotPushed
+lazy from .archive import open_archive
 
 #: Seconds that the cluster has to begin a push: it may have to remove unused images first.
 BEGIN_S = 180.0
@@ -55,45 +57,70 @@ class Outcome(Struct, frozen=True):
         return names.pinned(self.image, self.digest)
 
 
-def push_from_engine(session: ClientSession, source: str, name: str, dry_run: bool, shows_progress: bool) -> Outcome:
-    """Push the image with the id ``source`` as ``name``; raises ``ImageError``.  A dry run only finds its digest."""
-    known = session.fetch(image_verbs.SHOW.query(name))
+class Parcel(NamedTuple):
+    """An image, its tag in the cluster, and its id in the client's engine if it comes from there."""
+
+    image: Source
+    name: str
+    source: str
+
+
+def reused(known: Pushed | None, source: str) -> Outcome | None:
+    """Return the outcome of a push that is needless, because its tag has the image with the id ``source``."""
     if known is not None and known.source == source and known.machines and not known.lacks_copies:
         return Outcome(known.name, known.digest, known.size, 0, known.machines)
-    with _read(session, source, name, shows_progress) as image:
-        if dry_run:
-            return Outcome(names.canonical(name), image.digest, sum(image.blobs.values()), 0, [])
-        return push(session, image, name, source, shows_progress)
+    return None
+
+
+def foreseen(parcel: Parcel) -> Outcome:
+    """Return the outcome of a dry run, which only finds the digest."""
+    image = parcel.image
+    return Outcome(names.canonical(parcel.name), manifest.digest_of(image.manifest), sum(image.blobs.values()), 0, [])
+
+
+def push_from_engine(
+    session: ClientSession, source: docker.Present, name: str, dry_run: bool, shows_progress: bool
+) -> Outcome:
+    """Push an image of the client's engine as ``name``; raises ``ImageError``."""
+    if outcome := reused(session.fetch(image_verbs.SHOW.query(name)), source.id):
+        return outcome
+    sizes = known_sizes(session, image_verbs.LAYERS.query(name, source.layers))
+    with read_image(source, name, sizes, partial(_progress, is_shown=shows_progress)) as image:
+        parcel = Parcel(image, name, source.id)
+        return foreseen(parcel) if dry_run else push_all(session, [parcel], shows_progress)[0]
+
+
+def known_sizes(session: ClientSession, query: Query[dict[str, int]]) -> dict[str, int] | None:
+    """Return the sizes of those layers that the cluster has; None if the host fails to tell."""
+    try:
+        return session.try_fetch(query)
+    except RemoteError, ClientTimeout, UnreachableError:
+        return None
 
 
 @contextmanager
-def _read(session: ClientSession, source: str, name: str, shows_progress: bool) -> Iterator[Layered]:
-    """Take from the engine the layers that the cluster lacks, or else the whole image."""
-    contents = docker.contents(source)
-    sizes = _known_sizes(session, name, contents.layers)
+def read_image(
+    source: docker.Present,
+    name: str,
+    sizes: Mapping[str, int] | None,
+    progress: Callable[[str, int | None], AbstractContextManager[Callable[[int], None]]],
+) -> Iterator[Source]:
+    """Take from the engine the layers whose ``sizes`` are not known, or else the whole image."""
     with tempfile.TemporaryDirectory(prefix="argosy-image-") as folder:
         image = None
         # Pushing needs a tag, and removing that would delete an image that has no other.
-        if sizes is not None and contents.repo_tags:
-            with _progress(f"{name}: reading new layers", None, shows_progress) as advance, suppress(NotPushed):
-                image = EngineImage(source, contents.layers, sizes, Path(folder), advance)
+        if sizes is not None and source.repo_tags:
+            with progress(f"{name}: reading new layers", None) as advance, suppress(NotPushed):
+                image = EngineImage(source.id, source.layers, sizes, Path(folder), advance)
         if image is not None:
             yield image
             return
     with tempfile.TemporaryDirectory(prefix="argosy-image-") as folder:
         path = Path(folder) / "image.tar"
-        with _progress(f"{name}: docker save", contents.size, shows_progress) as advance:
-            docker.save(source, path, advance)
+        with progress(f"{name}: docker save", source.size) as advance:
+            docker.save(source.id, path, advance)
         with open_archive(path, name) as archive:
             yield archive
-
-
-def _known_sizes(session: ClientSession, name: str, layers: list[str]) -> dict[str, int] | None:
-    """The sizes of those layers that the cluster has; None if the host fails to tell."""
-    try:
-        return session.try_fetch(image_verbs.LAYERS.query(name, layers))
-    except RemoteError, ClientTimeout, UnreachableError:
-        return None
 
 
 def _progress(what: str, total: int | None, is_shown: bool) -> AbstractContextManager[Callable[[int], None]]:
@@ -102,21 +129,28 @@ def _progress(what: str, total: int | None, is_shown: bool) -> AbstractContextMa
 
 def push(session: ClientSession, archive: Source, name: str, source: str, shows_progress: bool) -> Outcome:
     """Push the image of an archive as ``name``."""
-    begun = session.fetch(
-        image_verbs.BEGIN.query(name, archive.manifest, archive.platform), max(session.timeout, BEGIN_S)
-    )
-    for warning in begun.warnings:
-        warn(warning)
-    missing = [digest for digest in archive.blobs if digest in begun.missing]
-    total = sum(archive.blobs[digest] for digest in missing)
-    with _progress(name, total, shows_progress) as advance:
-        sent = sum(_send(session, archive, name, begun, digest, advance) for digest in missing)
-    arguments = PushArguments(name, archive.manifest, archive.platform, begun.ticket, begun.machines, source)
-    with pulse(lambda: f"{name}: copying it to further machines"):
-        while not session.fetch(image_verbs.COPY.query_of(arguments)):  # each call waits for some seconds
+    return push_all(session, [Parcel(archive, name, source)], shows_progress)[0]
+
+
+def push_all(session: ClientSession, parcels: Sequence[Parcel], shows_progress: bool) -> list[Outcome]:
+    """Push images in the round trips of one.  The cluster reserves their room only for some minutes without data."""
+    announcements = [image_verbs.BEGIN.query(name, image.manifest, image.platform) for image, name, _ in parcels]
+    answers = session.fetch_all(announcements, max(session.timeout, BEGIN_S))
+    sent = []
+    pushes = []
+    for (image, name, source), begun in zip(parcels, answers, strict=True):
+        for warning in begun.warnings:
+            warn(warning)
+        missing = [digest for digest in image.blobs if digest in begun.missing]
+        with _progress(name, sum(image.blobs[digest] for digest in missing), shows_progress) as advance:
+            sent.append(sum(_send(session, image, name, begun, digest, advance) for digest in missing))
+        pushes.append(PushArguments(name, image.manifest, image.platform, begun.ticket, begun.machines, source))
+    with pulse(lambda: f"{', '.join(one.name for one in parcels)}: copying it to further machines"):
+        copies = [image_verbs.COPY.query_of(arguments) for arguments in pushes]
+        while not all(session.fetch_all(copies)):  # each call waits for some seconds
             pass
-    pushed = session.fetch(image_verbs.PUSH.query_of(arguments))
-    return Outcome(pushed.name, pushed.digest, pushed.size, sent, pushed.machines)
+    pushed = session.fetch_all([image_verbs.PUSH.query_of(arguments) for arguments in pushes])
+    return [Outcome(one.name, one.digest, one.size, size, one.machines) for one, size in zip(pushed, sent, strict=True)]
 
 
 def _send(

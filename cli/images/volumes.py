@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from actors.images.pins import Named, named_images
 from actors.operator.arguments import DropIn, UnitFile
+from actors.operator.verb import Query
 from actors.operator.verbs import image as image_verbs
 from actors.operator.verbs.image import Declared
 from fleet.apps import image_volumes
@@ -17,7 +18,7 @@ from fleet.images import names
 from fleet.images.port import Account
 from fleet.unitfile import secrets
 
-from ..session import FAILED, TIMED_OUT, ClientSession, die, warn
+from ..session import TIMED_OUT, ClientSession, die, warn
 from . import docker
 
 #: The name of the drop-in.
@@ -28,7 +29,7 @@ PULL_S = 3600.0
 
 
 def keep_volumes(
-    session: ClientSession, files: list[UnitFile], application: str, sources: Mapping[str, str]
+    session: ClientSession, files: list[UnitFile], application: str, sources: Mapping[str, docker.Present]
 ) -> tuple[list[UnitFile], list[Note]]:
     """The files with those volumes, and notes for the plan.  ``sources``: see ``fix_images``."""
     named = [named_images(file) for file in files]
@@ -36,8 +37,10 @@ def keep_volumes(
     users: dict[str, list[Named]] = {}
     for one in (one for of_file in named for one in of_file.values() if not one.container.is_pod):
         users.setdefault(one.image, []).append(one)
+    queries = [_query(application, units) for image, units in users.items() if image and image not in sources]
+    session.expect(*queries, timeout=max(session.timeout, ANSWER_S))
     declared = {
-        image: _examine(sources[image]) if image in sources else _ask(session, application, units)
+        image: Declared(sources[image].volumes) if image in sources else _ask(session, application, units)
         for image, units in users.items()
     }
 
@@ -61,7 +64,7 @@ def keep_volumes(
 
 
 def find_account(
-    session: ClientSession, application: str, unit: Named, user: str, sources: Mapping[str, str]
+    session: ClientSession, application: str, unit: Named, user: str, sources: Mapping[str, docker.Present]
 ) -> Account | None:
     """The ids of a user in a unit's image, by default of its own; None if it cannot be examined, or lacks the user."""
     if unit.image in sources:
@@ -69,21 +72,11 @@ def find_account(
     return _ask(session, application, [unit], user).account
 
 
-def _examine(image: str) -> Declared:
-    try:
-        return Declared(docker.volumes(image))
-    except docker.ImageError as error:
-        die(str(error), FAILED)
-
-
-def _ask(session: ClientSession, application: str, units: list[Named], user: str | None = None) -> Declared:
-    """Ask the cluster about the image of some units, and wait while it pulls that."""
+def _query(application: str, units: list[Named], user: str | None = None) -> Query[Declared]:
     image = units[0].image
     container = units[0].container
-    if not image:
-        return Declared(reason="its name differs between instances or machines")
     has_source = names.is_reserved(image) or (container.pull != "never" and secrets.registry_of(image) != "localhost")
-    query = image_verbs.VOLUMES.query(
+    return image_verbs.VOLUMES.query(
         application,
         image=image,
         units=[one.unit for one in units],
@@ -91,6 +84,14 @@ def _ask(session: ClientSession, application: str, units: list[Named], user: str
         platform=container.platform,
         user=user,
     )
+
+
+def _ask(session: ClientSession, application: str, units: list[Named], user: str | None = None) -> Declared:
+    """Ask the cluster about the image of some units, and wait while it pulls that."""
+    image = units[0].image
+    if not image:
+        return Declared(reason="its name differs between instances or machines")
+    query = _query(application, units, user)
     deadline = time.monotonic() + PULL_S
     puller = ""
     while (found := session.fetch(query, max(session.timeout, ANSWER_S))).pulled_by:

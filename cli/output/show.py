@@ -139,18 +139,21 @@ def lines(rows: Iterable[Mapping[str, Any]], columns: Columns) -> list[list[str]
 @contextmanager
 def progress(what: str, total: int | None) -> Iterator[Callable[[int], None]]:
     """A bar for bytes that arrive, in a terminal; otherwise lines on stderr, if they take long."""
-    if not sys.stdout.isatty():
-        done = 0
-
-        def count(size: int) -> None:
-            nonlocal done
-            done += size
-
-        with pulse(lambda: f"{cell(what)}: {format_size(done)}" + (f" of {format_size(total)}" if total else "")):
-            yield count
-        return
-    with screen.transfer(what, total) as advance:
+    with screen.transfer(what, total) if sys.stdout.isatty() else progress_lines(what, total) as advance:
         yield advance
+
+
+@contextmanager
+def progress_lines(what: str, total: int | None) -> Iterator[Callable[[int], None]]:
+    """Lines on stderr for bytes that take long to arrive.  Unlike a bar, several threads may show these at once."""
+    done = 0
+
+    def count(size: int) -> None:
+        nonlocal done
+        done += size
+
+    with pulse(lambda: f"{cell(what)}: {format_size(done)}" + (f" of {format_size(total)}" if total else "")):
+        yield count
 
 
 # -- values -------------------------------------------------------------------------------------

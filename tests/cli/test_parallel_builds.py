@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from cli.apps.folder import read_folder, units_of
 from cli.images import _programs
 from cli.images.project import fix_images
-from cli.images.push import Outcome
+from cli.images.push import Outcome, Parcel
 from cli.output import _pulse
 from fleet.container.dockerfile import first_steps
 from runners.machine import processes
@@ -36,7 +39,9 @@ case "$*" in
     touch "$name.begun"
     . "./$name.sh"
     touch "$name.built" ;;
-"image inspect"*) echo sha256:1 ;;
+"image inspect"*)
+    [ -z "$IS_SEPARATE" ] || grep -q '^build .*--load' "$PROJECT/calls" || exit 1
+    echo '{{"Id": "sha256:1"}}' ;;
 esac
 """
 #: Like buildx below an old ``docker``, the child gets no signal from its parent.  It also ignores the first one.
@@ -54,8 +59,11 @@ class Project:
         (self.folder / f"{name}.build").write_text(f"[Build]\nFile={name}.txt\nImageTag=localhost/{name}\n{more}\n")
         (self.folder / f"{name}.container").write_text(f"[Container]\nImage={name}.build\n")
 
-    def push(self, session: object, source: str, tag: str, dry_run: bool) -> Outcome:
+    def push_all(self, session: object, parcels: list[Parcel], shows_progress: bool) -> list[Outcome]:
         assert threading.current_thread() is threading.main_thread(), "The session is not thread-safe."
+        return [self._push(parcel.name) for parcel in parcels]
+
+    def _push(self, tag: str) -> Outcome:
         name = tag.rpartition("/")[2].partition(":")[0]
         self.while_sending(name)
         (self.folder / f"{name}.sent").touch()
@@ -63,7 +71,9 @@ class Project:
 
     def build(self, caches: dict[str, list[str]] | None = None) -> None:
         files = units_of(read_folder(self.folder, "shop")).files
-        fixed = fix_images(mock_session(), files, "shop", dry_run=False, build_caches=caches)
+        fixed = fix_images(
+            mock_session(call=lambda _: None, try_call=lambda _: {}), files, "shop", dry_run=False, build_caches=caches
+        )
         assert all("@sha256:" in file.merged()[0] for file in fixed)
 
     def calls(self, start: str) -> list[str]:
@@ -72,7 +82,10 @@ class Project:
     def assert_nothing_is_left(self) -> None:
         child = int((self.folder / "child").read_text())
         wait_until("the child has ended", lambda: processes.has_ended(child, processes.start_time(child)))
-        assert len(self.calls("image rm")) == len(self.calls("build --force-rm"))
+        (removal,) = self.calls("image rm")
+        own_tags = re.findall(r"--tag=(localhost/argosy-build:\w+)", "\n".join(self.calls("build")))
+        assert len(own_tags) == len(self.calls("build --force-rm"))
+        assert set(own_tags) <= set(removal.split())
 
 
 @pytest.fixture
@@ -85,7 +98,9 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     monkeypatch.setenv("PROJECT", str(made.folder))
     monkeypatch.setenv("BUILD_OPTION", "--load\n--cache-to")
     monkeypatch.delenv("COMPOSE_PARALLEL_LIMIT", raising=False)
-    monkeypatch.setattr("cli.images.project._push", made.push)
+    monkeypatch.delenv("BUILDX_BUILDER", raising=False)
+    monkeypatch.setattr("cli.images.push.read_image", lambda *_: nullcontext(SimpleNamespace(blobs={})))
+    monkeypatch.setattr("cli.images.push.push_all", made.push_all)
     return made
 
 
@@ -102,6 +117,23 @@ def test_builds_overlap_and_the_options_are_asked_for_once(project: Project) -> 
     project.build()
     assert len(project.calls("build --help")) == 1
     assert len(project.calls("build --force-rm --load")) == 3
+
+
+def test_a_single_build_needs_only_four_programs(project: Project) -> None:
+    project.add("a")
+    project.build()
+    assert [call.split(" -")[0] for call in project.calls("")] == ["version", "build", "image inspect", "image rm"]
+
+
+@pytest.mark.parametrize(("builder", "loads"), [("", [False, True]), ("other", [True])])
+def test_a_single_image_is_loaded_from_a_separate_builder(
+    project: Project, monkeypatch, builder: str, loads: list[bool]
+) -> None:
+    monkeypatch.setenv("IS_SEPARATE", "yes")
+    monkeypatch.setenv("BUILDX_BUILDER", builder)
+    project.add("a")
+    project.build()
+    assert ["--load" in call for call in project.calls("build --force-rm")] == loads
 
 
 def test_an_image_is_sent_during_another_build_and_reported_in_the_files_order(project: Project, capsys) -> None:

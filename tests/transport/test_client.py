@@ -20,7 +20,7 @@ from kernel.dispatch import LoopDispatcher
 from kernel.mailbox import Promise
 from kernel.system import System
 from transport import tcp, tls
-from transport.client import Client, ClientTimeout, Credentials, UnreachableError
+from transport.client import Client, ClientTimeout, Credentials, Request, UnreachableError
 from transport.errors import RemoteError
 from transport.router import FromClient, Router
 from transport.ssh_tunnel import Tunnel
@@ -118,6 +118,34 @@ def test_a_client_asks_the_control_actor(listener: Listener, cluster: Cluster) -
     assert client.server is not None
     assert client.server.machine == "m1"
     client.close()
+
+
+def test_an_expected_answer_is_used_once_and_only_until_something_else_is_sent(
+    listener: Listener, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent = []
+    send = Client._send
+    monkeypatch.setattr(Client, "_send", lambda *arguments: sent.append(arguments[1]) or send(*arguments))
+    with closing(Client([listener.endpoint], credentials(cluster))) as client:
+        client.expected = [Request(message, PATIENCE_S) for message in "abcd"]
+        for message in "acbbd":
+            assert client.ask(message, PATIENCE_S) == ["client", message]
+        client.expected = [Request("f", PATIENCE_S)]
+        client.ask("e", PATIENCE_S)
+        client.drop_answers()
+        client.ask("f", PATIENCE_S)
+    assert sent == [*"abdef"]
+
+
+@pytest.mark.provokes("boom")
+def test_an_expected_question_fails_only_when_it_is_due(listener: Listener, cluster: Cluster) -> None:
+    with closing(Client([listener.endpoint], credentials(cluster))) as client:
+        client.expected = [Request("wait", 0.05)]
+        assert client.ask("x", PATIENCE_S) == ["client", "x"]
+        client.expected = [Request("boom", PATIENCE_S)]
+        assert client.ask("y", PATIENCE_S) == ["client", "y"]
+        with pytest.raises(RemoteError, match="boom"):
+            client.ask("boom", PATIENCE_S)
 
 
 def test_posts_do_not_wait_for_answers_until_their_window_is_full(listener: Listener, cluster: Cluster) -> None:

@@ -55,11 +55,11 @@ class Workstation:
     def build(self, *tags: str) -> str:
         (self.folder / "code").write_text(secrets.token_hex())
         wanted = BuildFile([], ".", "", [], inline="FROM scratch\nCOPY base /\nCOPY code /\n")
-        return docker.build("web.build", wanted, self.folder, list(tags))
+        return docker.build("web.build", wanted, self.folder, list(tags)).id
 
     def push(self, image: str, name: str = "web:1") -> Outcome:
         self.counted.clear()
-        return push_from_engine(self.session, image, name, dry_run=False, shows_progress=True)
+        return push_from_engine(self.session, docker.inspect(image), name, dry_run=False, shows_progress=True)
 
     def saved_digest(self, image: str) -> str:
         docker.save(image, self.folder.parent / "saved")

@@ -29,6 +29,7 @@ from runners.images.space import Space
 from runners.machine.facts import architecture
 
 from ...image_archives import tar_of, write_archive
+from ...mock_session import mock_session
 from ..engine import EngineHere, missing
 from ..network import current_engine
 from ..registry import Registry
@@ -118,7 +119,7 @@ def test_an_engine_gets_only_the_layers_that_it_lacks(
 
     monkeypatch.setenv("DOCKER_HOST", engine.url)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))
-    docker.save(docker.image_id(names.local_name(second)), tmp_path / "saved")
+    docker.save(docker.inspect(names.local_name(second)).id, tmp_path / "saved")
     assert pushed(tmp_path / "saved") == (second, two)
     assert all(pulled.remove(name, ()) for name in pulled.brought()) and not left(engine)
 
@@ -132,7 +133,7 @@ def test_buildkit_builds_an_image_that_can_be_saved(
     monkeypatch.setenv("DOCKER_HOST", engine.url)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     wanted = BuildFile([], ".", "", [], inline="FROM scratch\nCOPY config.json /\n")
-    first, again = (docker.build("web.build", wanted, tmp_path, ["web:1"]) for _ in range(2))
+    first, again = (docker.build("web.build", wanted, tmp_path, ["web:1"]).id for _ in range(2))
     assert first == again == docker.present(["absent", "docker.io/library/web:1"])["web:1"].id
     docker.save(first, tmp_path / "saved")
     assert len(pushed(tmp_path / "saved")[1]) == 3
@@ -169,14 +170,14 @@ def test_a_command_ships_its_own_image_when_another_job_takes_a_tag(
         run("tag", "localhost/other", thefts.pop())
         return done
 
-    def push(session: None, source: str, tag: str, dry_run: bool) -> Outcome:
+    def reused(known: None, source: str) -> Outcome:
         jobs.append(run("inspect", "--format={{.Config.Labels.job}}", source).stdout.strip())
-        return Outcome(tag, source, 0, 0, [])
+        return Outcome("localhost/ci/any", source, 0, 0, [])
 
     monkeypatch.setattr(docker, "_run", run_beside_other_job)
-    monkeypatch.setattr("cli.images.project._push", push)
-    monkeypatch.setattr("cli.images.project.DefaultPlatform.applied", lambda _, wanted: wanted)
-    fix_images(None, units_of(read_folder(tmp_path, "ci")).files, "ci", dry_run=True)
+    monkeypatch.setattr("cli.images.push.reused", reused)
+    monkeypatch.setattr("cli.images.platforms.DefaultPlatform.applied", lambda _, wanted: wanted)
+    fix_images(mock_session(call=lambda _: None), units_of(read_folder(tmp_path, "ci")).files, "ci", dry_run=True)
     tags = run("images", "--format={{.Repository}}").stdout
     with closing(engine.client()) as client:
         client.prune_images({"dangling": False})  # This includes the intermediate images of the builds.

@@ -63,7 +63,6 @@ def open_yard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Open]
             monkeypatch.setattr(ClientSession, "try_ask", try_ask)
             monkeypatch.setattr(docker, "present", yard.own_images)
             monkeypatch.setattr(docker, "save", yard.save)
-            monkeypatch.setattr(docker, "contents", lambda image: docker.Contents(size=1))
             return yard
 
         yield make
