@@ -1,4 +1,4 @@
-"""Counts the round trips and the programs of deployments."""
+"""Counts the round trips and the programs of deployments, to a host of this version and of the previous one."""
 
 from __future__ import annotations
 
@@ -17,14 +17,25 @@ from actors.operator.command import Command
 from cli.main import cli
 from transport.client import Client
 
+from ...previous import install_previous
+from ..cluster import running
 from ..engine import IMAGE, missing
 from ..registry import Registry
-from .test_compose_keys import SERVICE, Workstation, workstation
+from .test_compose_keys import SERVICE, Workstation, containerd_engine
 
-__all__ = ["workstation"]
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.timeout(900)]
 #: The round trips of TCP, of TLS and of the greeting.
 _CONNECTING = 3
+
+
+@pytest.fixture(scope="module", params=["current", "previous"])
+def workstation(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Workstation]:
+    with pytest.MonkeyPatch.context() as patch, containerd_engine() as engine:
+        engine.make_image()
+        if request.param == "previous":
+            patch.setenv("PYTHONPATH", str(install_previous(tmp_path_factory.mktemp("previous"))))
+        with running(tmp_path_factory.mktemp("cluster"), 1, engine=engine.url) as cluster:
+            yield Workstation(cluster, engine, tmp_path_factory.mktemp("workstation"))
 
 
 @dataclass
