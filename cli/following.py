@@ -9,11 +9,11 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NoReturn
 
 import click
+from msgspec import Struct
 
 from actors.operator.verb import Query
 from kernel.errors import Missing, outcome_of
@@ -38,8 +38,7 @@ class Pulse(Enum):
     STALLED = auto()  # the loop gives up if this lasts for its whole patience
 
 
-@dataclass(frozen=True, slots=True)
-class Advice:
+class Advice(Struct, frozen=True):
     """The commands that a person needs after leaving an operation.  Those that would not work now are empty."""
 
     operation: str  # such as "release 2 of shop"

@@ -12,9 +12,20 @@ from pathlib import Path
 from typing import Any, NoReturn
 lazy from http import HTTPStatus
 
+from msgspec import Struct
+
 from actors.operator.command import Command
 from kernel.errors import Exit, Failed, outcome_of
-from transport.client import Client, ClientTimeout, Credentials, Inquiry, Request, UnansweredError, UnreachableError
+from transport.client import (
+    CONNECT_S_MAX,
+    Client,
+    ClientTimeout,
+    Credentials,
+    Inquiry,
+    Request,
+    UnansweredError,
+    UnreachableError,
+)
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
 from transport.ssh_tunnel import Tunnel
@@ -38,6 +49,8 @@ lazy from .starting_host import await_host
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
 #: Seconds of a command's timeout that are reserved to find out why there was no answer.
 STATUS_S = 1.0
+#: Seconds in which a host answers a command that waits for nothing.
+_PROMPT_S = 0.2
 #: Seconds before a command is repeated that a host could not begin.
 _REPEAT_S = 0.3
 #: The verbs that may list a repository.  They are named here, because importing them would slow every command down.
@@ -138,8 +151,7 @@ def is_transient(error: Exception) -> bool:
     return error.code in ("overloaded", "not_found") or outcome_of(error).http == HTTPStatus.SERVICE_UNAVAILABLE
 
 
-@dataclass(frozen=True, slots=True)
-class Reply[Answer]:
+class Reply[Answer](Struct, frozen=True):
     """An answer with its type, and as the host has sent it."""
 
     value: Answer
@@ -414,11 +426,20 @@ class ClientSession:
         if context is not None and isinstance(self._client, Client):
             refresh(self._client, context)
 
-    def last_seen_s(self) -> float:
-        """For how many seconds the host that has answered has known no leader; 0 if it knows one, or does not say."""
+    def expect_last_seen(self) -> None:
+        """Send the question of :meth:`last_seen_s` with the next command."""
+        self._expected.append(_status_request())
+
+    def last_seen_s(self, waited_s: float = 0.0) -> float:
+        """For how many seconds the host that has answered has known no leader; 0 if it knows one, or does not say.
+
+        ``waited_s`` is the time since :meth:`expect_last_seen`.
+        """
         if not self._has_answer:
             return 0.0
         distance_s = self._client.distance_s if isinstance(self._client, Client) else 0.0
+        if waited_s > _PROMPT_S + distance_s:  # The command may have waited in vain for a leader that is lost now.
+            self.drop_answers()
         try:
             status = self.try_ask(cluster_verbs.RAFT_STATUS.name, STATUS_S + distance_s)
         except RemoteError, ClientTimeout, UnreachableError:
@@ -464,8 +485,9 @@ class ClientSession:
             self._is_local_checked = True
         expected = self._expected
         self._expected = []
-        if expected and isinstance(client, Client):
-            for_refresh = [Request(cluster_verbs.RAFT_STATUS(), STATUS_S)] if self._stale is not None else []
+        keeps_voters = expected or command.verb.startswith(("app.", "unit."))
+        if keeps_voters and isinstance(client, Client):
+            for_refresh = [_status_request()] if self._stale is not None else []
             client.expected += [*expected, *for_refresh]
         if self._window > 1 and isinstance(client, Client):
             return client.post(command, seconds, self._window)
@@ -480,6 +502,11 @@ class ClientSession:
             if len(self.endpoints) < 2 or not only_reads(command):
                 raise
         return _send(client, command, max(STATUS_S, deadline - time.monotonic()))
+
+
+def _status_request() -> Request:
+    """Return the question about a host's status, for sending it in advance.  Its time includes that of connecting."""
+    return Request(cluster_verbs.RAFT_STATUS(), CONNECT_S_MAX + STATUS_S)
 
 
 def _send(client: Client | local.LocalClient, command: Command, seconds: float) -> object:

@@ -19,6 +19,8 @@ from pathlib import Path
 from typing import Any
 lazy import selectors
 
+from msgspec import Struct
+
 from kernel.host_port import split_host_port
 
 from .codec import FrameError, decode, encode, pack, unpack
@@ -73,8 +75,7 @@ class Credentials:
     key: Path | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Inquiry:
+class Inquiry(Struct, frozen=True):
     """A question that is repeated while a request waits.  A host that refuses it is not asked again."""
 
     message: object
@@ -83,16 +84,14 @@ class Inquiry:
     interval_s: float = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(Struct, frozen=True):
     """A message, and the seconds that its host has to answer."""
 
     message: object
     timeout: float
 
 
-@dataclass(frozen=True, slots=True)
-class _Route:
+class _Route(Struct, frozen=True):
     """How the client of a single endpoint connects."""
 
     tunnel: Tunnel | None = None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import cast
 
 import msgspec
@@ -80,8 +79,7 @@ class Verb[**P, A: Arguments]:
         return TypedVerb(self.name, cast("Callable[P, A]", self.arguments), answer)
 
 
-@dataclass(frozen=True, slots=True)
-class Query[R]:
+class Query[R](msgspec.Struct, frozen=True):
     """A command, and the type of its answer."""
 
     command: Command

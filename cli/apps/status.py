@@ -17,6 +17,7 @@ from ..output.show import Answer, ColumnsOf, Table
 from ..session import UNREACHABLE, ClientSession
 from . import _summary, sites
 lazy from ..doctor.destinations import with_destinations
+lazy from . import visitors
 
 APP_TABLE: ColumnsOf[app_verbs.AppRow] = [
     ("APP", lambda row: row.app),
@@ -36,6 +37,7 @@ _SCHEDULE_COLUMNS: ColumnsOf[ScheduleRow] = [
 
 def read_status(session: ClientSession, name: str, verbose: bool = False) -> Answer:
     """Return the status of an application. Unless it is ``verbose``, it only counts the advice."""
+    visitors.expect_notes(session)
     reply = session.fetch_reply(app_verbs.STATUS.query(name, sites=True, findings=True, requests=True, routes=True))
     status = reply.value
     site_list = sites.checked(session, status.sites)

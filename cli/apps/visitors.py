@@ -16,6 +16,11 @@ from ..session import ClientSession
 _ANSWER_S = 5.0
 
 
+def expect_notes(session: ClientSession) -> None:
+    """Send the question of :func:`notes` with the next command."""
+    session.expect(APPROACHES.query(), timeout=_ANSWER_S)
+
+
 def notes(
     session: ClientSession,
     look_up: Callable[[Collection[str]], Mapping[str, set[str]]],

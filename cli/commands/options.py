@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -67,10 +68,13 @@ def shows(command: Callable[..., Answer]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(*args: Any, **kwargs: Any) -> Answer:
-        answer = command(*args, **kwargs)
         context = click.get_current_context()
         if (session := context.find_object(ClientSession)) is not None:
-            answer.warnings = [*outdated(session.last_seen_s()), *answer.warnings]
+            session.expect_last_seen()
+        began = time.monotonic()
+        answer = command(*args, **kwargs)
+        if session is not None:
+            answer.warnings = [*outdated(session.last_seen_s(time.monotonic() - began)), *answer.warnings]
         if context.params.get("again") and answer.status == UNREACHABLE:  # --watch waits for a leader.
             answer.status = 0
         return answer

@@ -6,10 +6,10 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any, cast
 
 import click
+from msgspec import Struct
 
 from fleet.sizes import format_size
 lazy from actors.operator.verbs.machine import MachineRow
@@ -30,8 +30,7 @@ type ColumnsOf[_Row] = Sequence[tuple[str, Callable[[_Row], object]]]
 # -- answers ------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class Table:
+class Table(Struct, frozen=True):
     """Rows, and which of their values are shown."""
 
     rows: Iterable[Mapping[str, Any]]
