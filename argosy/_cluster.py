@@ -9,7 +9,7 @@ from typing import Self
 import msgspec
 
 from actors.operator.arguments import UnitFile
-from actors.operator.verbs import app, kv, machine, unit
+lazy from actors.operator.verbs import app, kv, machine, unit
 
 from ._answers import App, AppStatus, Deployment, Key, Machine, Unit
 from ._connection import Connection

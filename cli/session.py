@@ -28,7 +28,6 @@ from transport.client import (
 )
 from transport.context import Context, ContextError
 from transport.errors import RemoteError
-from transport.ssh_tunnel import Tunnel
 from transport.tls import Identity
 lazy from actors.operator.first_versions import MACHINE_VERSIONS, MachineVersion, needs_of, why_off
 lazy from actors.operator.seen import Seen, confirmed
@@ -36,14 +35,15 @@ lazy from actors.operator.verb import Query
 lazy from actors.operator.verbs import cluster as cluster_verbs
 lazy from fleet.version import RESUMES_WAITS
 lazy from transport import local
+lazy from transport.ssh_tunnel import Tunnel
 
 from ._window import refuse_old_host
 from .failover import can_serve, only_reads
-from .output.terminal import terminal_of
 lazy from . import resuming
 lazy from .context_expiry import why_unusable
 lazy from .context_renewal import refresh
 lazy from .output.listing_progress import watching
+lazy from .output.terminal import terminal_of
 lazy from .starting_host import await_host
 
 FAILED, USAGE, UNREACHABLE, TIMED_OUT = Exit
@@ -178,6 +178,7 @@ class ClientSession:
     _is_local_checked: bool = False
     _has_answer: bool = False
     _expected: list[Request] = field(default_factory=list)
+    _waited_s: float = 0.0  # for answers
     #: By verb, what a person has agreed to for its next command; see ``cli/confirmation.py``.
     agreed: dict[str, Seen] = field(default_factory=dict)
 
@@ -429,16 +430,14 @@ class ClientSession:
     def expect_last_seen(self) -> None:
         """Send the question of :meth:`last_seen_s` with the next command."""
         self._expected.append(_status_request())
+        self._waited_s = 0.0
 
-    def last_seen_s(self, waited_s: float = 0.0) -> float:
-        """For how many seconds the host that has answered has known no leader; 0 if it knows one, or does not say.
-
-        ``waited_s`` is the time since :meth:`expect_last_seen`.
-        """
+    def last_seen_s(self) -> float:
+        """For how many seconds the host that has answered has known no leader; 0 if it knows one, or does not say."""
         if not self._has_answer:
             return 0.0
         distance_s = self._client.distance_s if isinstance(self._client, Client) else 0.0
-        if waited_s > _PROMPT_S + distance_s:  # The command may have waited in vain for a leader that is lost now.
+        if self._waited_s > _PROMPT_S + distance_s:  # A command may have waited in vain for a leader that is lost now.
             self.drop_answers()
         try:
             status = self.try_ask(cluster_verbs.RAFT_STATUS.name, STATUS_S + distance_s)
@@ -460,6 +459,7 @@ class ClientSession:
         wait = timeout if timeout is not None else self.timeout
         deadline = time.monotonic() + min(wait, 10.0)
         while True:
+            began = time.monotonic()
             try:
                 return self._ask_any(Command(verb, args), wait)
             except RemoteError as error:
@@ -469,6 +469,8 @@ class ClientSession:
             except UnreachableError as error:
                 self._note_context(error)
                 raise
+            finally:
+                self._waited_s += time.monotonic() - began
 
     def _note_context(self, error: UnreachableError) -> None:
         """Note the context file for :func:`with_context`, unless ``--endpoint`` alone has made the connection."""

@@ -7,10 +7,10 @@ voter can check a token, and a machine can make tokens only for units that are p
 from __future__ import annotations
 
 import hashlib
-import hmac
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+lazy import hmac
 
 #: The maximum number of entries in a unit's ``Keys=``.
 KEYS_MAX = 100

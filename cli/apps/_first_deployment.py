@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs._app_project import FIND, Relative
-from fleet.apps.clones._preview_routes import service_of
 from fleet.apps.project import Note, Project
 from fleet.wording import first_of
 lazy from actors.operator.seen import Seen, picked
+lazy from fleet.apps.clones._preview_routes import service_of
 
 from ..output import show
 from ..session import FAILED, ClientSession, die, warn

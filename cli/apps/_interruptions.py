@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 
 from actors.operator.verb import Query
-from actors.operator.verbs import _interruptions as interruption_verbs
 from fleet.ingress._interruptions import Interruption
 from fleet.troubles.report import some
 from fleet.unitfile.ingress.route_options import LONGEST_HOLD_S
 from fleet.wording import counted
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.operator.verbs import _interruptions as interruption_verbs
 
 from ..following import INTERRUPTED, Advice, Follower, Pulse, deadline_of
 from ..output import show

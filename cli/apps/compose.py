@@ -36,12 +36,12 @@ from ..units.origins import checkout_at
 from ._client_proxies import proxy_warnings
 from ._process_groups import ProcessGroups
 from ._stated_name import differs_from_folder, stated_name
-from ._written_keys import written_keys
 from ._written_services import written_services
 from .compose_includes import Interpolate, Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
 from .invocations import OVERRIDES, has_files_in_variable, invocation_of
+lazy from ._written_keys import written_keys
 
 #: The files that Compose looks for in a folder, in its order of preference.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")

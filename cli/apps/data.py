@@ -10,16 +10,16 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from actors.operator.arguments import UnitFile
-from actors.operator.verbs import volume as volume_verbs
 from fleet.apps.data_search import Copy, Search
 from fleet.apps.harms.harm import Harm
 from fleet.apps.project import Project
 from fleet.apps.records import Checkout
-from runners.volumes.stamps import stamp_of
+lazy from actors.operator.verbs import volume as volume_verbs
+lazy from runners.volumes.stamps import stamp_of
 
-from ..output import volume_progress
 from ..session import FAILED, ClientSession, die, warn
 from ..units.origins import checkout_at
+lazy from ..output import volume_progress
 
 
 class AdoptOptions(NamedTuple):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app_choice import WAITING, Waiting
-from fleet.apps import project_networks
 from fleet.apps.choices import Choice
 from fleet.apps.deployed import Deployed
 from fleet.apps.project import Note, Project
@@ -14,6 +13,7 @@ from fleet.version import VERSION
 from kernel.errors import BadRequest
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from fleet.apps import project_networks
 
 from ..session import ClientSession
 

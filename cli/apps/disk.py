@@ -6,8 +6,8 @@ import os
 import stat
 from contextlib import suppress
 
-from fleet.compose.source import Access, Kind
 from fleet.files.archive import ARCHIVE_BYTES_MAX, ENTRIES_MAX
+lazy from fleet.compose.source import Access, Kind
 
 
 class LocalDisk:

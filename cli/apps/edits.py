@@ -9,13 +9,13 @@ from actors.images.pins import named_images
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import file as file_verbs
 from fleet.apps.project import Note
-from fleet.files import layout, sync
 from fleet.unitfile.files import WRITABLE
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from fleet.files import layout, sync
 
-from ..files.synced import SyncedFolder
 from ..session import ClientSession
+lazy from ..files.synced import SyncedFolder
 
 
 def by_volume(files: list[UnitFile], folders: Mapping[Path, SyncedFolder]) -> dict[str, SyncedFolder]:

@@ -17,7 +17,6 @@ from actors.operator.arguments import UnitFile
 from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
-from fleet.apps._owners import Handover
 from fleet.apps.choices import Changes, Kind
 from fleet.apps.deployed import FIRST_TRANSLATION
 from fleet.apps.harms import unset_use
@@ -26,11 +25,12 @@ from fleet.apps.notes import digests_of
 from fleet.apps.project import Note, Project, ProjectError, check_name, scoped
 from fleet.apps.records import Provenance, Reading
 from fleet.compose.local_mounts import MissingFileError
-from fleet.unitfile.container.private_values import is_their_secret
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
 from fleet.version import VERSION, is_older, sort_key
 lazy from actors.operator.verbs import ingress as ingress_verbs
+lazy from fleet.apps._owners import Handover
+lazy from fleet.unitfile.container.private_values import is_their_secret
 
 from ..files.imports import fill_volumes, imports_of
 from ..files.secret_versions import pin_secrets

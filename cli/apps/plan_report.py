@@ -17,7 +17,7 @@ from fleet.wording import counted
 
 from ..output import show
 from ..session import warn
-from .status import survival_lines
+lazy from .status import survival_lines
 
 _PLAN_COLUMNS: show.Columns = [("UNIT", "unit"), ("CHANGE", "change"), ("MACHINE", "machine"), ("DETAIL", "reason")]
 

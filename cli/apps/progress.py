@@ -19,20 +19,20 @@ lazy from rich.live import Live
 
 from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
-from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.app import AppProgress, ReleaseRow, ServiceRow
 from fleet.causes import Cause, cause_of_old_message
-from kernel.one_line import as_shown
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
+lazy from actors.operator.verbs import unit as unit_verbs
 lazy from fleet.unitfile import parser
+lazy from kernel.one_line import as_shown
 
 from ..following import Advice, Follower, Pulse, deadline_of
 from ..output import show
 from ..output.show import ColumnsOf
 from ..session import FAILED, UNREACHABLE, ClientSession, die, warn
-from ._start_logs import StartLogs
 lazy from ..output import screen
+lazy from ._start_logs import StartLogs
 
 #: The maximum seconds for which a host holds a status request while waiting for a change.
 POLL_S = 2.0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -71,10 +70,9 @@ def shows(command: Callable[..., Answer]) -> Callable[..., None]:
         context = click.get_current_context()
         if (session := context.find_object(ClientSession)) is not None:
             session.expect_last_seen()
-        began = time.monotonic()
         answer = command(*args, **kwargs)
         if session is not None:
-            answer.warnings = [*outdated(session.last_seen_s(time.monotonic() - began)), *answer.warnings]
+            answer.warnings = [*outdated(session.last_seen_s()), *answer.warnings]
         if context.params.get("again") and answer.status == UNREACHABLE:  # --watch waits for a leader.
             answer.status = 0
         return answer

@@ -13,9 +13,6 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from actors.operator.arguments import UnitFile
-from actors.operator.verbs import machine as machine_verbs
-from actors.operator.verbs import volume as volume_verbs
-from fleet.apps._owners import Handover
 from fleet.apps.project import Note, Project, scoped
 from fleet.files.sync import FIRST_MARKS
 from fleet.sizes import format_size
@@ -23,17 +20,20 @@ from fleet.unitfile import syntax
 from fleet.unitfile.container import companions
 from fleet.unitfile.syntax import UnitFileError
 from kernel.errors import outcome_of
-from runners.volumes.stamps import stamp_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 lazy from actors.blobs.kinds import VOLUME
+lazy from actors.operator.verbs import machine as machine_verbs
+lazy from actors.operator.verbs import volume as volume_verbs
 lazy from actors.operator.verbs.volume import OperationRow
+lazy from fleet.apps._owners import Handover
+lazy from runners.volumes.stamps import stamp_of
 
-from ..output import volume_progress
 from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
-from .synced import SyncedFolder
-from .writers import open_for_writing
+lazy from ..output import volume_progress
 lazy from ._tar_owners import handed_over
+lazy from .synced import SyncedFolder
+lazy from .writers import open_for_writing
 
 #: Seconds between two questions about an import.
 POLL_S = 0.1

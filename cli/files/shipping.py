@@ -18,8 +18,8 @@ from fleet.unitfile.syntax import Problem, UnitFileError
 
 from ..session import USAGE, ClientSession, die, warn
 from .parts import with_lines
-from .sources import leaving_links, packed, read_source
-from .synced import SyncedFolder
+lazy from .sources import leaving_links, packed, read_source
+lazy from .synced import SyncedFolder
 
 #: The most bytes of archives that one command sends.
 COMMAND_BYTES_MAX = OWNER_BYTES_MAX

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from ..unitfile import additions, dialect, syntax
-from . import choices, confinement
 from .choices import Choice
 from .invocation import Invocation
 from .records import Reading
+lazy from ..unitfile import additions, dialect, syntax
+lazy from . import choices, confinement
 
 #: The releases whose translations differ from those before them.
 FIRST_TRANSLATION = "0.3.0"

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator
 from ..images import names as image_names
 from ..unitfile import quoting, syntax
 from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
-from ..unitfile.container import private_values
 from ..unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
 from ..wording import first_of
+lazy from ..unitfile.container import private_values
 lazy from .service_names import ServiceNames
 
 #: The unit keys that each key of a Compose service is translated into.

@@ -9,9 +9,9 @@ from collections.abc import Iterable
 from ..unitfile._volumes import movable_mounts
 from ..unitfile.container.section import mounted_at
 from ..unitfile.spec import UnitSpec
-from ..volumes import loss, of_images
 from .project import Note, scoped
 from .storage import mounts
+lazy from ..volumes import loss, of_images
 
 
 def unmounted(spec: UnitSpec, declared: Iterable[str]) -> list[str]:

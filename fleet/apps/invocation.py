@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import Annotated
+lazy import shlex
 
 from msgspec import Meta
 

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from itertools import islice
+lazy import shlex
 
-from ..storage.ledger import Ledger
-from ..storage.snapshots import RELEASE
 from ..unitfile._volumes import mounted_volumes
 from ..unitfile.spec import UnitSpec
 from ..wording import first_of
-from . import way_back
+lazy from ..storage.ledger import Ledger
+lazy from ..storage.snapshots import RELEASE
+lazy from . import way_back
 
 #: What the warning about local volumes begins with.
 NO_WAY_BACK = "the data cannot be rolled back"

@@ -10,13 +10,13 @@ from typing import Literal
 
 from msgspec import Struct
 
-from ..unitfile.container.private_keys import Access
 from .choices import ChoiceKey
 from .data_search import Search
 from .harms.unset_use import UnsetUse
 from .invocation import Invocation
 from .local_mounts import LocalMount
 from .records import Reading
+lazy from ..unitfile.container.private_keys import Access
 
 #: Longest name of an application.  It is a label in the DNS, and a part of its units' names.
 NAME_CHARS_MAX = 40

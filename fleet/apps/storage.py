@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from ..unitfile.container.section import VolumeSpec, named_volumes
 from ..unitfile.spec import UnitSpec
-from ..volumes import host_paths
-from ..volumes._machine_paths import is_of_every_machine
-from ..volumes.usage import Volumes
+lazy from ..volumes import host_paths
+lazy from ..volumes._machine_paths import is_of_every_machine
+lazy from ..volumes.usage import Volumes
 
 
 class Use(NamedTuple):

@@ -10,7 +10,7 @@ from ..unitfile import parser
 from ..unitfile.ingress import routes
 from . import choices
 from .choices import Choice, ChoiceKey, Kind
-from .confinement import sample_of
+lazy from .confinement import sample_of
 lazy from .service_names import ServiceNames
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from kernel.one_line import joined
+lazy from kernel.one_line import joined
 
 from .records import AppRecord, Release
 lazy from .service_names import ServiceNames, recorded_in

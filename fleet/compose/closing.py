@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from ..apps import closed_ports
 from ..apps.choices import Choice
-from ..apps.closed_ports import ClosedPort
-from ..apps.exposure.files import ServiceFile, Services, link
-from ..unitfile.host_ports import is_loopback_only
 from . import pods
 from .context import Context, Unit
 from .model import Port
 from .omissions import service_named
+lazy from ..apps import closed_ports
+lazy from ..apps.closed_ports import ClosedPort
+lazy from ..apps.exposure.files import ServiceFile, Services, link
+lazy from ..unitfile.host_ports import is_loopback_only
 
 OPTION = "--close-port"
 _SINCE = "0.7.0"

@@ -9,9 +9,9 @@ import msgspec
 
 from ..unitfile.container import devices
 from ..unitfile.container.section import DeviceRequest
-from ..volumes._machine_paths import is_within
 from .context import Context, Unit
 from .model import Ulimit
+lazy from ..volumes._machine_paths import is_within
 
 #: The engine's defaults for cpu_period, in microseconds, and for cpu_shares; and systemd's for CPUWeight=.
 _PERIOD = 100_000

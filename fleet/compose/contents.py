@@ -10,12 +10,12 @@ from ..files.archive import ARCHIVE_BYTES_MAX
 from ..sizes import format_size
 from ..unitfile import secrets
 from ..unitfile.files import SYNCED, WRITABLE
-from ..volumes._machine_paths import is_within
 from . import private_keys
 from .context import Context, Unit
 from .model import Content, Grant
 from .report import Place
 from .source import Kind
+lazy from ..volumes._machine_paths import is_within
 
 _OPTION = re.compile(r",\s*[A-Za-z]+=")
 #: Files that programs refuse if others can read them: by their names, and by their first bytes.

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 
 from ..apps.choices import Choice, ChoiceKey
 from ..apps.project import Import, WritablePath, slug
-from ..unitfile.container.private_keys import PrivateKey
-from ..volumes._machine_paths import is_within
 from .model import Model, Service
 from .report import Place, Report
 from .source import Kind, Source
 from .text import UnitText
+lazy from ..unitfile.container.private_keys import PrivateKey
+lazy from ..volumes._machine_paths import is_within
 
 _START_BYTES = 200
 COMPLETED = "service_completed_successfully"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 
-from ..backups import dump_checks
 from ..unitfile.variables import NAME
 from .context import Context, Unit
 from .model import EXTENSION
 from .passwords import Passwords
 from .private_variables import PrivateVariables
+lazy from ..backups import dump_checks
 
 _ORIGIN = f"{EXTENSION}.dump"
 _NO_COMPRESSION = "restic compresses the dump anyway, and can deduplicate it only if it is not compressed"

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable
 
 from ..volumes import of_images
-from ..volumes._machine_paths import is_engine_socket, is_within
 from .model import Mount
+lazy from ..volumes._machine_paths import is_engine_socket, is_within
 
 #: Folders that programs only read, although Compose files seldom mount them with ``:ro``.
 _ONLY_READ = """

@@ -6,7 +6,6 @@ import posixpath
 import re
 from contextlib import suppress
 
-from ..container import dockerfile
 from ..images.names import canonical
 from ..unitfile.container.build_file import secret_argument
 from .context import Context, Unit
@@ -14,6 +13,7 @@ from .model import Build, Grant
 from .passwords import Passwords, is_password
 from .source import Kind
 from .text import UnitText
+lazy from ..container import dockerfile
 
 _PULLS = {"": "", "missing": "", "if_not_present": "", "build": "", "always": "always", "never": "never"}
 _REMOTE = re.compile(r"[a-z][a-z+-]*://|git@|github\.com/")

@@ -10,13 +10,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from ..apps.choices import Choice, Kind
-from ..apps.confinement import sample_of
 from ..apps.local_mounts import DECLARATION, OPTION, LocalMount, keep_live
 from ..apps.project import ProjectError, scoped
 from ..files.local_changes import Policy
 from ..unitfile import files, parser, syntax
 from .context import Context, Unit
 from .source import Kind as DiskKind
+lazy from ..apps.confinement import sample_of
 
 
 class MissingFileError(ProjectError):

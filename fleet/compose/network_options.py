@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import ipaddress
 
-from ..apps.exposure.files import ServiceFile
 from ..wording import first_of
 from .context import Context, Unit
 from .model import Attachment, Network
+lazy from ..apps.exposure.files import ServiceFile
 
 _PREFIX = "com.docker.network."
 _BINDING = f"{_PREFIX}bridge.host_binding_ipv4"

@@ -7,13 +7,13 @@ import re
 
 from ..apps.choices import Choice, Kind
 from ..apps.notes import PUBLISHES_PORTS
-from ..container.database_ports import exposed_database
 from ..network.resolv_conf import DNS_PORT
 from ..unitfile.container.networks import ALIAS
 from ..unitfile.container.values import PORT_RANGE_MAX
 from . import pods
 from .context import Context, Names, Unit
 from .model import EXTENSION, Port
+lazy from ..container.database_ports import exposed_database
 
 _DRIVERS = ("", "bridge", "overlay")
 ENGINES_OWN = ("host", "none", "bridge")

@@ -15,11 +15,11 @@ import msgspec
 
 from ..apps.deployed import is_confined
 from ..images import names
-from ..unitfile.container.private_keys import PRIVATE_KEYS_MAX, PrivateKey, keeps_capability
 from ..wording import first_of
 from .context import Context, Unit
 from .model import Service
-from .source import Access, Kind
+lazy from ..unitfile.container.private_keys import PRIVATE_KEYS_MAX, PrivateKey, keeps_capability
+lazy from .source import Access, Kind
 
 _SINCE = "0.8.0"
 _SECRETS_SINCE = "0.12.0"

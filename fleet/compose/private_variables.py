@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 from .._store_endpoint import ENDPOINT
 from ..unitfile import secrets
-from ..unitfile.container import private_values
 from ..unitfile.container._store_access import VARIABLE as ENDPOINT_VARIABLE
-from ..unitfile.container.inline_secrets import placeholder
-from ..volumes import databases
 from .context import Context, Unit
 from .passwords import Span
 from .written import WrittenService
+lazy from ..unitfile.container import private_values
+lazy from ..unitfile.container.inline_secrets import placeholder
+lazy from ..volumes import databases
 
 _SINCE = "0.12.0"
 #: A private value is also hidden in commands and labels, if it is too distinct to stand there by chance.

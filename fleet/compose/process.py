@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from ..unitfile.container.inline_secrets import placeholder
 from ..unitfile.variables import NAME
 from ..wording import first_of
 from .context import Context, Unit
 from .passwords import Passwords, Span, is_password
 from .private_variables import PrivateSecret, PrivateVariables
+lazy from ..unitfile.container.inline_secrets import placeholder
 
 _LOG_DRIVERS = ("", "json-file", "local", "journald", "none")
 #: The most private variables that a note names.

@@ -7,9 +7,7 @@ import re
 from ..apps import stored_routes
 from ..apps.choices import Choice, Kind
 from ..apps.notes import HAS_ROUTES
-from ..container.database_ports import exposed_database
 from ..network.resolv_conf import DNS_PORT
-from ..unitfile.host_ports import is_unbound
 from ..unitfile.ingress import routes
 from ..unitfile.ingress.route_options import PROXY
 from . import closing, network_options, pods, safe_ports, written_routes
@@ -18,6 +16,8 @@ from .model import EXTENSION, Port
 from .omissions import service_named
 from .traefik.entry_points import HTTP, HTTPS, is_traefik
 from .written_routes import lacks_port
+lazy from ..container.database_ports import exposed_database
+lazy from ..unitfile.host_ports import is_unbound
 
 _ORIGIN = "--route"
 _SSH = 22

@@ -6,18 +6,18 @@ database's port is bound to the loopback address. See docs/decisions/compose.md#
 
 from __future__ import annotations
 
-from ..apps import database_ports
 from ..apps.choices import Kind
-from ..apps.database_ports import LOOPBACK
-from ..apps.exposure.files import ServiceFile
 from ..apps.notes import PUBLISHES_PORTS
-from ..container.database_ports import exposed_database
 from ..unitfile.container.section import Publish
 from ..unitfile.ingress import routes
 from ..wording import first_of
 from . import network_options, pods, written_routes
 from .context import Context, Unit
 from .model import Port
+lazy from ..apps import database_ports
+lazy from ..apps.database_ports import LOOPBACK
+lazy from ..apps.exposure.files import ServiceFile
+lazy from ..container.database_ports import exposed_database
 
 _SINCE = "0.12.0"
 #: The most ports that a message lists.

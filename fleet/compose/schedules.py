@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ..unitfile import cron
 from .context import Context, Unit
 from .model import EXTENSION
+lazy from ..unitfile import cron
 
 _ORIGIN = f"{EXTENSION}.schedule"
 

@@ -18,16 +18,16 @@ from ..apps.project import Import, scoped, slug
 from ..files.sync import is_database_file
 from ..unitfile.container.devices import SUBPATH_SINCE
 from ..unitfile.files import WRITABLE
-from ..unitfile.volume_storage import KINDS
 from ..volumes import of_images
-from ..volumes._machine_paths import is_engine_socket, is_of_every_machine, is_within, looks_like_file
-from . import _writable_paths, contents, folders, private_keys
 from .context import Context, Unit
 from .local_mounts import LocalMounts
 from .model import EXTENSION, BindOptions, Mount, Volume, VolumeExtension
 from .passwords import Passwords
 from .private_variables import PrivateVariables
 from .source import Kind
+lazy from ..unitfile.volume_storage import KINDS
+lazy from ..volumes._machine_paths import is_engine_socket, is_of_every_machine, is_within, looks_like_file
+lazy from . import _writable_paths, contents, folders, private_keys
 
 _ORIGIN = "volumes"
 #: A path of the author's disk; Compose calls it ``bind``, like a path of the machine.

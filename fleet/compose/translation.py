@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from ..apps.project import Project, check_name, name_from
 from ..unitfile import limits, parser, secrets
-from ..unitfile.container import companions, private_values
 from . import (
     _store_keys,
     confinement,
@@ -39,6 +38,7 @@ from .storage import Storage
 from .text import UnitText
 from .traefik import adoption
 lazy from ..apps.service_names import ServiceNames, stem_of
+lazy from ..unitfile.container import companions, private_values
 
 #: The accepted values of ``deploy.mode``. The empty string means that it is not set.
 _MODES = ("", "replicated", "global", "replicated-job", "global-job")

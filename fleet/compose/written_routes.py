@@ -7,9 +7,9 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from ..apps.exposure.files import with_options
 from ..unitfile.ingress import routes
 from .context import Unit
+lazy from ..apps.exposure.files import with_options
 
 #: The network of an application's routed services that ask for Docker's default bridge.
 _BRIDGE = "default-bridge"

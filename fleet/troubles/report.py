@@ -10,11 +10,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ..wording import first_of
-from .costs import Cost, cost_of
 from .kinds import KINDS
 from .kinds import Check as Check  # noqa: PLC0414 - it is part of this module's interface
 from .trouble import TEXT_CHARS_MAX, Incident, Severity, Trouble, Troubles, by_consequence
 lazy from ._acceptance import covers
+lazy from .costs import Cost, cost_of
 
 #: Problems that a report has of one check, beside the troubles; and the names in one sentence.
 PROBLEMS_MAX = 100

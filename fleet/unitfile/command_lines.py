@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable
 from dataclasses import replace
+lazy import shlex
 
 from . import legacy, limits, quoting, variables
 from .draft import Draft

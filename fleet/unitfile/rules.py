@@ -11,8 +11,8 @@ from ._volumes import dumped_volume, movable_mounts, used_volumes
 from .container import assembly, hooks, seal, service
 from .container.section import ContainerSpec, mounted_at, volumes_by_target
 from .draft import Draft
-from .globs import matching
 from .spec import ExecCommand, HealthCheck, UnitSpec
+lazy from .globs import matching
 
 #: The maximum number of units in each of MachineOf=, Conflicts= and Replaces=.
 PEERS_MAX = 200

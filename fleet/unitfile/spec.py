@@ -17,7 +17,7 @@ from .container.section import ContainerSpec
 from .files import ShippedFile
 from .ingress.routes import Route
 from .secrets import Secret
-from .volume_storage import VolumeStorage
+lazy from .volume_storage import VolumeStorage
 
 DEFAULT_PRIORITY = 50
 

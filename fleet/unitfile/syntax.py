@@ -5,11 +5,11 @@ Every problem names its file, line and key (systemd.syntax(7)).  Pure.
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from decimal import Decimal
+lazy import difflib
 
 from kernel.errors import ArgosyError
 

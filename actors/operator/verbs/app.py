@@ -7,12 +7,12 @@ from typing import Annotated
 from msgspec import Struct
 
 from fleet.apps.harms.evidence import Evidence
-from fleet.apps.records import Change, Checkout, Commit, Provenance, Reading, Window
 from fleet.troubles.survival import Survival
 from fleet.version import BACKS_UP_RELEASES, KEEPS_SERVICES, Since
 lazy from fleet.apps.data_search import Copy, Search
 lazy from fleet.apps.deployed import Deployed
 lazy from fleet.apps.harms.harm import Harm
+lazy from fleet.apps.records import Change, Checkout, Commit, Provenance, Reading, Window
 lazy from fleet.causes import Cause
 lazy from fleet.figures.values import RequestFigures
 lazy from fleet.troubles.report import Problem

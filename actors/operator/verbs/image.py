@@ -9,11 +9,11 @@ from msgspec import Meta, Struct
 
 from fleet.images import names
 from fleet.images.manifest import LAYERS_MAX, Blobs, Digest
-from fleet.images.port import Account
+lazy from fleet.images.port import Account
 
-from ...blobs.pieces import Piece
 from ..arguments import Arguments
 from ..verb import Verb, optional
+lazy from ...blobs.pieces import Piece
 
 #: The most images that one command asks about.
 NAMES_MAX = 2_000

@@ -9,7 +9,6 @@ from collections.abc import Iterable, Mapping
 from ...apps import stored_routes
 from ...apps.notes import HAS_ROUTES
 from ...apps.stored_routes import ListedRoute
-from ...ingress.claims import claims_of
 from ...network.resolv_conf import DOMAIN
 from ...unitfile.ingress.routes import host_of
 from ...version import is_older
@@ -19,6 +18,7 @@ from .entry_points import EntryPoints, is_traefik
 from .labels import Labels, Untranslatable, below, is_true, named
 from .neighbours import exposed
 from .routers import Candidate, Routers
+lazy from ...ingress.claims import claims_of
 
 _SIGN_ON_SINCE = "0.9.0"
 #: The last release that has learned to translate further labels.

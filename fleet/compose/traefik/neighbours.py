@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from . import rules
 from .labels import Labels, Untranslatable, local, named
 from .routers import Candidate
+lazy from . import rules
 
 
 def exposed(found: Mapping[str, list[Candidate]], labels: Mapping[str, Labels]) -> dict[str, str]:

@@ -9,9 +9,9 @@ from typing import NamedTuple
 from ...apps.project import slug
 from ...unitfile.ingress import routes
 from ...unitfile.ingress.routes import Tls
-from . import middlewares, rules
 from .entry_points import HTTP, HTTPS, EntryPoints
 from .labels import Labels, Untranslatable, expect_only, is_true, items, local, named
+lazy from . import middlewares, rules
 
 #: Traefik has ignored ``port`` since version 2, but examples still have it.
 _OF_CONTAINER = "enable port docker.* swarm.* http.routers.* http.services.* http.middlewares.* tcp.*"

@@ -6,8 +6,8 @@ import re
 
 import msgspec
 
-from ...records.machines import Devices
 from .section import ContainerSpec, DeviceRequest
+lazy from ...records.machines import Devices
 
 #: The driver of devices that a specification of the Container Device Interface describes.
 CDI = "cdi"

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from . import inline_secrets
 from .section import ContainerHook, ContainerSpec
+lazy from . import inline_secrets
 
 #: The most hooks of each kind.
 HOOKS_MAX = 16

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 
 from ..spec import UnitSpec
-from . import powers, service
 from ._store_access import KERNEL_RUNTIMES
 from .section import ContainerSpec
+lazy from . import powers, service
 
 #: Paths of the machine that a sealed container may mount read-only.
 _TIME_ZONE = re.compile(r"/etc/(localtime|timezone)|/usr/share/zoneinfo(/[\w+-]+)*/?")

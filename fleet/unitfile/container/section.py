@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 
 from .. import secrets
 from ..secrets import Secret
-from .private_keys import PrivateKey
+lazy from .private_keys import PrivateKey
 
 #: The default of PidsLimit=, as in Podman.
 PIDS_DEFAULT = 2048

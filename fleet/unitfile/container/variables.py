@@ -12,9 +12,9 @@ from collections.abc import Callable, Collection, Mapping
 from kernel.text import decode_utf8
 
 from .. import execution, variables
-from ..environment import WARNINGS_MAX, Variables
 from ..spec import UnitSpec
 from .section import ContainerSpec
+lazy from ..environment import WARNINGS_MAX, Variables
 
 #: The maximum number of characters that variables add to the words of a container.
 EXPANDED_CHARS_MAX = 1024 * 1024

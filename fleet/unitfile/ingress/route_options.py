@@ -10,7 +10,7 @@ from kernel.host_port import PORT_MAX
 
 from ...records import Record
 from ..secrets import check_name
-from . import passwords
+lazy from . import passwords
 
 #: Options without a value, those that may be repeated, and all of them.
 SWITCHES: tuple[str, ...] = (
