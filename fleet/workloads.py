@@ -15,16 +15,16 @@ from typing import Any, NamedTuple, Protocol
 import msgspec
 
 from .causes import Cause
+from .container.arguments import ContainerRun, ImageSource
+from .container.host_names import HostName, Naming
+from .container.kept import Kept
+from .records.machines import Devices
+from .service import Exit
 from .sessions import Channel, Execute
 from .unitfile.execution import Setup
 from .unitfile.native import Native
-lazy from .container.arguments import ContainerRun, ImageSource
-lazy from .container.host_names import HostName, Naming
-lazy from .container.kept import Kept
-lazy from .records.machines import Devices
-lazy from .service import Exit
-lazy from .unitfile.secrets import Secret
-lazy from .unitfile.spec import Condition
+from .unitfile.secrets import Secret
+from .unitfile.spec import Condition
 
 #: Exit status of a container that could not be created or started, as in ``docker run``.
 NOT_CREATED = 125

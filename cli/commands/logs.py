@@ -12,7 +12,7 @@ import click
 from click.core import ParameterSource
 
 from actors.operator.verbs import app as app_verbs
-from fleet.workloads import LogFilter
+from actors.operator.verbs.unit import LogsArguments
 lazy from fleet.apps.service_names import ServiceNames, stem_of
 lazy from kernel.one_line import as_shown
 
@@ -134,7 +134,7 @@ def _print_logs(
     if following and until:
         die("--follow prints new lines, so it takes no --until", USAGE)
     begin, end = time_range(since, until)
-    reader = LogReader(session, units, machine, app, LogFilter(end, grep, ignore_case))
+    reader = LogReader(session, units, machine, app, LogsArguments(until=end, grep=grep, ignore_case=ignore_case))
     has_lines = click.get_current_context().get_parameter_source("lines") is not ParameterSource.DEFAULT
     is_whole = everything or since or (grep and not following and not has_lines)
     found = reader.everything(begin, following) if is_whole else reader.last(lines)

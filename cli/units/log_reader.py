@@ -16,7 +16,6 @@ from actors.operator.command import Command
 from actors.operator.verb import Query
 from actors.operator.verbs import unit as unit_verbs
 from actors.operator.verbs.unit import LogsArguments
-from fleet.workloads import LogFilter
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 
@@ -79,13 +78,16 @@ class LogReader:
     """
 
     def __init__(
-        self, session: ClientSession, units: list[str], machine: str, app: str = "", wanted: LogFilter = LogFilter()
+        self,
+        session: ClientSession,
+        units: list[str],
+        machine: str,
+        app: str = "",
+        search: LogsArguments = LogsArguments(),
     ) -> None:
         self._session = session
         self._sources = LogsArguments(units, machine, notices=True, app=app)
-        self._search = LogsArguments(
-            notices=True, app=app, until=wanted.until, grep=wanted.pattern, ignore_case=wanted.ignore_case
-        )
+        self._search = replace(search, notices=True, app=app)
         self._positions: dict[str, str] = {}  # by source; empty: it has not been read yet
         self._failing: set[str] = set()
         self._given_up: set[str] = set()  # machines

@@ -28,9 +28,13 @@ class FakeClient:
 
     def __init__(self, endpoints: list[str], credentials: Any, is_ready: Any, tunnels: Any = None) -> None:
         self.endpoints = endpoints
+        self.expected: list[Any] = []
 
     def close(self) -> None:
         """It has no link."""
+
+    def drop_answers(self) -> None:
+        """It sends nothing in advance."""
 
     def ask(self, command: Any, timeout: float, inquiry: Any = None) -> Any:
         FakeClient.inquiry = inquiry

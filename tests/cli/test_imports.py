@@ -46,7 +46,7 @@ def test_a_deployment_imports_nothing_that_runs_units():
     _, modules = run("import cli.main, cli.commands.app, cli.commands._app_output, cli.apps.preparation")
     heavy = {"fleet.service_types", "fleet.container.arguments", "kernel.actor", "asyncio", "cryptography", "rich"}
     assert not heavy & modules
-    assert len(modules) < 600
+    assert len(modules) < 530
 
 
 _COUNTS_COLLECTIONS = """
