@@ -11,15 +11,21 @@ from tests.real.network.images import MUSL
 BUILD_S = 5
 #: Every project has this service, which needs no other.
 BASE = "store"
-#: A web server that asks its upstream for each request, and fails if that does.
+#: The paths of a site's pages, by what they need.
+PAGES = {"the site alone": "/cgi-bin/alone", "all dependencies": "/"}
+#: A web server whose front page asks its upstream each time, and fails if that does.
 _PROXY = """\
 mkdir -p /www/cgi-bin
 cat > /www/cgi-bin/index.cgi <<END
 #!/bin/sh
 probe get {upstream} 80 > /dev/null || printf 'Status: 502 Bad Gateway\\r\\n'
-printf 'Content-Length: 2\\r\\n\\r\\nok'
+exec /www/cgi-bin/alone
 END
-chmod +x /www/cgi-bin/index.cgi
+cat > /www/cgi-bin/alone <<END
+#!/bin/sh
+printf 'Content-Length: 4\\r\\n\\r\\npage'
+END
+chmod +x /www/cgi-bin/*
 exec httpd -f -h /www
 """
 
@@ -32,7 +38,7 @@ class Project:
 
     name: str
     services: dict[str, Service]
-    #: The service that visitors reach. Their requests pass through all that it depends on.
+    #: The service that visitors reach.
     front: str = ""
     #: The last line of the Dockerfile.
     build_step: str = ""

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 from cli.demo.lab.machine import Machine
 from cli.demo.lab.network import in_network
@@ -53,7 +53,7 @@ class Action(Enum):
 
 _ARGOSY_WORDS = {
     Action.DEPLOY: "deploy .",
-    Action.BUILD: "plan .",
+    Action.BUILD: "plan --push .",
     Action.ROLLBACK: "rollback {app}",
     Action.RESTART: "restart {app}",
     Action.STATUS: "status {app}",
@@ -110,6 +110,9 @@ class Cost:
 class System(ABC):
     """Runs commands on the workstation of a site, in a folder for each project."""
 
+    #: The exit status of a successful action, unless it is 0.
+    _statuses: ClassVar[dict[Action, int]] = {}
+
     def __init__(self, name: str, site: Site, server: Machine, port: int) -> None:
         """Visitors connect to ``port`` of ``server``, which runs the containers."""
         self.name = name
@@ -137,8 +140,12 @@ class System(ABC):
                 link.enter_context(routed_over_long_link(self._site.client, self._server, ROUND_TRIP_S, round_trips))
             cpu_before_s = children_cpu_s()
             begun = time.monotonic()
-            self._site.client.ok(*command, seconds=_COMMAND_S_MAX)
-            return Cost(time.monotonic() - begun, children_cpu_s() - cpu_before_s, round_trips.count)
+            done = self._site.client.run(*command, seconds=_COMMAND_S_MAX)
+            cost = Cost(time.monotonic() - begun, children_cpu_s() - cpu_before_s, round_trips.count)
+        if done.returncode != self._statuses.get(action, 0):
+            problem = f"status {done.returncode}: {done.stderr[-1000:]}"
+            raise RuntimeError(f"{self.name}, {way}: {action.name.lower()} of {project.name}: {problem}")
+        return cost
 
     @contextmanager
     def deployed(self, project: Project) -> Iterator[None]:
@@ -149,12 +156,12 @@ class System(ABC):
         yield
         self.run(Action.REMOVE, project)
 
-    def visit(self, project: Project) -> str:
+    def visit(self, project: Project, path: str = "/") -> str:
         """Send a request that nobody repeats. It starts on the server, so it never takes the long link."""
         with closing(HTTPConnection(f"{project.name}.test")) as connection:
             with in_network(self._server.process):
                 connection.sock = socket.create_connection((self._server.address, self._port), PATIENCE_S)
-            return clients.post(connection)
+            return clients.post(connection, path)
 
     def await_answer(self, project: Project) -> None:
         """Wait until a visit succeeds."""
@@ -179,6 +186,8 @@ class System(ABC):
 
 class Argosy(System):
     """The release in a source tree, on one server with an ingress."""
+
+    _statuses: ClassVar[dict[Action, int]] = {Action.BUILD: 1}  # The plan has changes.
 
     def __init__(self, site: Site, source: Path, compose: Path) -> None:
         super().__init__(f"Argosy {version_of(source)}", site, site[1], 80)

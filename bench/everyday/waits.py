@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from functools import partial
 
@@ -25,29 +26,37 @@ class _Visited:
     """One command under visitors."""
 
     seconds: float
-    experience: Experience
+    #: By what their page needs.
+    experiences: dict[str, Experience]
 
     def __str__(self) -> str:
-        return f"{self.seconds:.1f} s, {self.experience}"
+        failed = (f"{len(one.failures)} of {one.requests} to {page}" for page, one in self.experiences.items())
+        longest_s = max(one.longest_wait_s for one in self.experiences.values())
+        return f"{self.seconds:.1f} s (failed: {', '.join(failed)}; longest wait {longest_s:.1f} s)"
 
 
 def _visited(system: System, action: Action, project: Project, way: Way = COMMAND_LINE) -> _Visited:
-    with Visitors(partial(system.visit, project)) as visitors:
+    with ExitStack() as stack:
+        visitors = {
+            page: stack.enter_context(Visitors(partial(system.visit, project, path)))
+            for page, path in projects.PAGES.items()
+        }
         cost = system.run(action, project, way)
         system.await_answer(project)
-    return _Visited(cost.wall_s, visitors.experience())
+    return _Visited(cost.wall_s, {page: one.experience() for page, one in visitors.items()})
 
 
 def _visited_row(work: str, systems: Systems, ours: _Visited, previous: _Visited, compose: _Visited) -> Row:
-    failures = ours.experience.failures
+    spared = [page for page, one in previous.experiences.items() if not one.failures]
+    new_failures = [failure for page in spared for failure in ours.experiences[page].failures]
     return Row(
         work,
         str(ours),
         f"{systems.previous.name} {previous}; Compose {compose}",
         f"{ours.seconds / previous.seconds:.2f}x",
-        f"no more requests fail than with {systems.previous.name}",
-        len(failures) <= len(previous.experience.failures),
-        note="; ".join(failures[:3]),
+        f"no page fails that does not with {systems.previous.name}",
+        not new_failures,
+        note="; ".join(new_failures[:3]),
         data={"argosy": asdict(ours), "previous": asdict(previous), "compose": asdict(compose)},
     )
 
