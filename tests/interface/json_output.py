@@ -244,21 +244,10 @@ def with_json() -> set[str]:
 
 
 def collect() -> list[str]:
-    commands, values, found = with_json(), {}, []
-    with _cluster() as (shell, folder):
-        for line in SCRIPT.strip().splitlines():
-            text = line.removeprefix("! ").format_map(values)
-            name = next((name for name in commands if f"{text} ".startswith(f"{name} ")), None)
-            result = shell.run(*shlex.split(text), *(["--json"] if name else []), cwd=folder, stdin=b"hunter2")
-            assert bool(result.exit_code) == line.startswith("!"), f"argosy {text}: {result.output}"
-            if text == "volume snapshots /var/lib/db":
-                values["kept"] = json.loads(result.stdout)[-1]["snapshot"]
-            if not text.endswith("--no-block") and not text.startswith("release"):  # these are caught under way
-                shell.world.run(2.0 if text.startswith("volume") else 0.2)  # their cleanup takes longer
-            if name:
-                answer = json.loads(result.stdout)
-                values.update(answer if isinstance(answer, dict) else {})
-                found += (f"json {name} {key}" for key in _keys("", answer))
+    found = []
+    with open_cluster() as (shell, folder):
+        for name, answer in run_script(shell, folder):
+            found += (f"json {name} {key}" for key in _keys("", answer))
         paths = (row["path"].split("/")[1:] for row in shell.ask("actor.list", {}))
         found += (f"actor {first}{'/NAME' if rest else ''}" for first, *rest in paths)
     found += (f"json unit logs .[].{key} any" for key in Line._fields)
@@ -266,10 +255,29 @@ def collect() -> list[str]:
     return [line for line in found if line.removesuffix(" any") not in typed]
 
 
+def run_script(shell: Shell, folder: Path) -> Iterator[tuple[str, Any]]:
+    """Run :data:`SCRIPT`, and yield each command that has ``--json`` with its answer."""
+    commands = with_json()
+    values: dict[str, Any] = {}
+    for line in SCRIPT.strip().splitlines():
+        text = line.removeprefix("! ").format_map(values)
+        name = next((name for name in commands if f"{text} ".startswith(f"{name} ")), None)
+        result = shell.run(*shlex.split(text), *(["--json"] if name else []), cwd=folder, stdin=b"hunter2")
+        assert bool(result.exit_code) == line.startswith("!"), f"argosy {text}: {result.output}"
+        if text == "volume snapshots /var/lib/db":
+            values["kept"] = json.loads(result.stdout)[-1]["snapshot"]
+        if not text.endswith("--no-block") and not text.startswith("release"):  # these are caught under way
+            shell.world.run(2.0 if text.startswith("volume") else 0.2)  # their cleanup takes longer
+        if name:
+            answer = json.loads(result.stdout)
+            values.update(answer if isinstance(answer, dict) else {})
+            yield name, answer
+
+
 @contextmanager
-def _cluster() -> Iterator[tuple[Shell, Path]]:
-    """Three machines, and a folder with :data:`FILES`; the developer's own context is out of reach."""
-    with TemporaryDirectory() as name, open_shell(3) as shell, pytest.MonkeyPatch.context() as patch:
+def open_cluster(agents: int = 0) -> Iterator[tuple[Shell, Path]]:
+    """Three voters, and a folder with :data:`FILES`; the developer's own context is out of reach."""
+    with TemporaryDirectory() as name, open_shell(3, agents) as shell, pytest.MonkeyPatch.context() as patch:
         folder = Path(name)
         for path, content in FILES.items():
             (folder / path).parent.mkdir(exist_ok=True)

@@ -20,7 +20,7 @@ from kernel.sim import World
 _PACKAGES = ("cli.apps", "cli.commands", "cli.doctor", "cli.images", "cli.output", "cli.rebuild", "cli.settings")
 _MODULES = ("cli.following", "cli.session", "runners.backup.upkeep")
 #: The shortest sleep, in seconds. Faster polling would only cost CPU time.
-_SLEEP_S_MIN = 0.4
+SLEEP_S_MIN = 0.4
 
 
 class Program(greenlet):
@@ -74,7 +74,7 @@ class Clock:
         return self._world.machines["m1"].wall()
 
     def sleep(self, seconds: float) -> None:
-        self.wait(lambda wake: None, max(seconds, _SLEEP_S_MIN))
+        self.wait(lambda wake: None, max(seconds, SLEEP_S_MIN))
 
     def wait(self, begin: Callable[[Callable[[], None]], None], seconds: float) -> None:
         """Call ``begin`` with a function that ends the wait, and block the caller for at most ``seconds``."""
