@@ -6,11 +6,13 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections import defaultdict
+from collections.abc import Collection
 from dataclasses import asdict, dataclass
+from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -42,6 +44,8 @@ _SITE_LINK_S = 0.01
 #: Virtual seconds in which a cluster comes to rest, and in which its idle load is measured.
 _REST_S = 5.0
 _ROWS_SHOWN = 10
+#: A key or a snapshot, which has another name in each cluster.
+_GENERATED = re.compile(r"[0-9a-f]{64}|before-restore-\w+")
 _OTHER = "[Service]\nExecStart=/bin/serve\nRestart=always\n[X-Argosy]\nApplication={}\nUpdate=monitor 0s\n"
 #: What the script of the interface lacks: the life of a Compose application, and of the machines below it.
 SHOP_SCRIPT = f"""
@@ -66,7 +70,6 @@ app restore shop {ADDRESS} --yes
 cluster backup {ADDRESS}
 cluster export
 cluster status
-doctor --skip disks
 machine list
 volume list
 service list
@@ -83,6 +86,16 @@ secret delete spare
 ingress disable
 version
 """
+#: The commands that the simulator cannot run, beyond those that the interface names.
+_NOT_RUN = {
+    "needs the processes or the files of a real unit": (
+        "app cp, app exec, app forward, app run, unit exec, volume backup, volume dump, volume fetch"
+    ),
+    "starts or stops real processes": (
+        "console, demo, demo-update, down, local boot, local kill, local pause, local resume, start, up"
+    ),
+    "runs until it is interrupted": "kv watch-exec",
+}
 
 
 @dataclass
@@ -95,7 +108,6 @@ class Cost:
     client_ms: float = 0.0
     #: of all hosts and the simulator, beyond their idle load
     hosts_ms: float = 0.0
-    error: str = ""
 
     def __str__(self) -> str:
         return (
@@ -147,8 +159,8 @@ class Meter:
         cost.wait_s = self._world.now - began
         cost.client_ms = 1000 * (time.process_time() - cpu_before - self._hosts_s)
         cost.hosts_ms = 1000 * max(0.0, self._hosts_s - self._idle_load * cost.wait_s)
-        cost.error = result.stderr.strip().rpartition("\n")[2] if result.exit_code else ""
-        self.costs.setdefault(shlex.join(words).removesuffix(" --json"), cost)
+        line = _GENERATED.sub("ID", shlex.join(words).removesuffix(" --json"))
+        self.costs.setdefault(line, cost)
         return result
 
 
@@ -179,22 +191,66 @@ def _interface_costs(size: int) -> dict[str, Cost]:
         patch.setattr("cli.commands.deploy.POLL_S", POLL_S)
         _add_applications(shell, size)
         meter = Meter(shell, patch)
-        try:
-            list(json_output.run_script(shell, folder))
-        except AssertionError as e:
-            print("STOP", e)
+        list(json_output.run_script(shell, folder))
         return meter.costs
 
 
 def _shop_costs(size: int) -> dict[str, Cost]:
     setting = Setting(seed=1, machines=_VOTERS, agents=size - _VOTERS)
     with TemporaryDirectory() as name, open_site(Path(name), setting) as site, pytest.MonkeyPatch.context() as patch:
+        # An agent may announce no other address than the one that its host has chosen.
+        patch.setattr(site.containers, "_address", lambda command: command.networking.address)
         _write_shop(Path(name), size)
         site.publish(project.image_of(0))
         site.before_request = lambda _: site.world.run(_LINK_S - _SITE_LINK_S)
         _add_applications(site, size)
         meter = Meter(site, patch)
         for line in SHOP_SCRIPT.strip().splitlines():
-            site.run(*line.split(), cwd=Path(name), stdin=b"made-up")
+            result = site.run(*line.split(), cwd=Path(name), stdin=b"made-up")
+            if result.exit_code:
+                raise RuntimeError(f"argosy {line}: {result.output}")
             site.world.run(1)
         return meter.costs
+
+
+def measure() -> dict[str, tuple[Cost, Cost]]:
+    """Return the costs of each command line in both clusters, beginning with the longest wait."""
+    small, large = (_interface_costs(size) | _shop_costs(size) for size in (SMALL, LARGE))
+    lines = sorted(small.keys() & large.keys(), key=lambda line: -max(small[line].wait_s, large[line].wait_s))
+    return {line: (small[line], large[line]) for line in lines}
+
+
+def not_run(lines: Collection[str]) -> dict[str, list[str]]:
+    """Return the commands that none of these lines runs, by the reason."""
+    reasons = {name: reason for reason, names in _NOT_RUN.items() for name in names.split(", ")}
+    missing = defaultdict(list)
+    for name in commands_of(cli):
+        if not any(f"{line} ".startswith(f"{name} ") for line in lines):
+            missing[json_output.NOT_RUN.get(name) or reasons.get(name, "no script has it")].append(name)
+    return missing
+
+
+def commands(_: Lab) -> list[Row]:
+    """The commands that wait longest, in a simulated cluster and in one ten times as large."""
+    return [
+        Row(
+            f"argosy {line}, with {SMALL} and {LARGE} machines",
+            f"{small.wait_s:.1f} and {large.wait_s:.1f} virtual s; {small.requests} and {large.requests} requests",
+            data={"small": asdict(small), "large": asdict(large)},
+        )
+        for line, (small, large) in islice(measure().items(), _ROWS_SHOWN)
+    ]
+
+
+def main() -> None:
+    """Print all figures."""
+    costs = measure()
+    print(f"With {SMALL} and {LARGE} machines: virtual time, requests, their bytes, and CPU time of client + hosts")
+    for line, (small, large) in costs.items():
+        print(f"{line:40.40} {small} | {large}")
+    for reason, names in not_run(costs).items():
+        print(f"not run ({reason}): {', '.join(names)}")
+
+
+if __name__ == "__main__":
+    main()

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, ClassVar
 
@@ -41,6 +42,7 @@ from kernel._defects import report_if_defect
 from kernel.actor import Ref
 from kernel.errors import ExpectedError, Missing
 from kernel.ports import VolumeError
+from kernel.task import Resume
 from transport.router import Router
 
 from ...backups.repositories import open_repository
@@ -136,6 +138,8 @@ class VolumeOperations(LeaderActor):
             self._old_copies.note(key, item)
         elif item is not None and key.startswith(VOLUME_OPERATIONS):
             self.wake()
+            if (run := self._runs.get(name_in(VOLUME_OPERATIONS, key))) is not None:
+                run.note_change()
         elif item is None and key.startswith(ALIVE):
             self._abandon_copies(name_in(ALIVE, key))
 
@@ -174,6 +178,30 @@ class _Run:
         #: The machine's effort when progress was last stored, and the time of that.
         self._effort = 0
         self._reported = actor.now()
+        #: Whether the operation's record has changed since a step began, and what ends the wait for that.
+        self._has_changed = False
+        self._end_wait: Callable[[], None] | None = None
+
+    def note_change(self) -> None:
+        """Go on at once if the operation is waiting, because its hold may have ended, or it was canceled."""
+        self._has_changed = True
+        if self._end_wait is not None:
+            self._end_wait()
+
+    async def _await_change(self, seconds: float) -> None:
+        """Wait until the operation's record changes, but no longer than this."""
+
+        def begin(resume: Resume) -> None:
+            def end_wait() -> None:
+                timer.cancel()
+                self._end_wait = None
+                resume(None, None)
+
+            timer = self._actor.after(seconds, end_wait)
+            self._end_wait = end_wait
+
+        if not self._has_changed:
+            await self._actor.outcome(begin)
 
     async def carry_out(self) -> None:
         """Run until the operation is finished, or the term is over."""
@@ -186,6 +214,7 @@ class _Run:
 
     async def _take_step(self) -> float:
         """Take steps 1 to 4 once, and return the seconds to wait before doing so again."""
+        self._has_changed = False
         stored = await self._read()
         operation = stored.operation
         decision = operations.decide(operation, stored.facts)
@@ -193,7 +222,8 @@ class _Run:
             is_urgent = (
                 operation.phase is VolumePhase.STOPPING or operation.release or operations.awaits_client(operation)
             )
-            return POLL_S if is_urgent else RETRY_S
+            await self._await_change(POLL_S if is_urgent else RETRY_S)
+            return 0.0
         if isinstance(decision, Work):
             outcome = await self._attempt(stored, decision)
             if outcome is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 
 import msgspec
 from msgspec.structs import replace
@@ -39,6 +40,7 @@ from fleet.version import ORDERS_RESTARTS
 from kernel.errors import ArgosyError, BadRequest, Failed, Missing
 
 from ....leader.scheduling.inventory import volume_operations
+from ....leader.volumes.kept_data import giving_up
 from ....pace import Pace
 from ....replica.messages import ReplicaError
 from ..._changes.admission import admit, admit_and_commit
@@ -548,6 +550,7 @@ async def _delete_volumes(call: Call, args: RemoveArguments, own: list[str]) -> 
             problems[volume] = str(error)
     if not problems:
         with suppress(ReplicaError):  # The cluster goes on with that.
+            await _give_up_kept_data(call, places)
             await fleet.until(lambda: not _has_leftovers(fleet, own) or None, min(args.within, _TIDY_S), str)
         return ended
     deleted = [volume for volume in own if volume not in problems]
@@ -558,6 +561,14 @@ async def _delete_volumes(call: Call, args: RemoveArguments, own: list[str]) -> 
         f"{'its secrets are kept too; ' if args.secrets else ''}repeat the command once that is resolved",
     ]
     raise Failed("\n".join(lines))
+
+
+async def _give_up_kept_data(call: Call, deleted: list[tuple[str, str]]) -> None:
+    """Record that what restores have kept is gone with these copies. The leader would take seconds to notice each."""
+    for operation in volume_operations(call.fleet.items):
+        if operation.kept_until and (operation.volume, operation.target) in deleted:
+            if transaction := await call.read(partial(giving_up, operation_id=operation.id)):
+                await call.transaction(*transaction)
 
 
 def _has_leftovers(fleet: FleetMirror, deleted: list[str]) -> bool:
