@@ -12,6 +12,7 @@ import time
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import asdict, dataclass
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -131,7 +132,7 @@ class Meter:
         patch.setattr(clock, "SLEEP_S_MIN", 0.0)
         patch.setattr(shell, "run", self._measure)
         patch.setattr(self._world, "step", self._timed_step)
-        patch.setattr(ClientSession, "try_ask", lambda *arguments, **named: self._request(*arguments, **named))
+        patch.setattr(ClientSession, "try_ask", partial(self._request))
         self._world.run(_REST_S)
         self._hosts_s = 0.0
         self._world.run(_REST_S)

@@ -64,6 +64,12 @@ class Repositories:
                 self._keep(listing)
         return with_dates_checked(restic.without_notes(listing.snapshots), time.time())
 
+    def recall(self, snapshot_id: str) -> Snapshot | None:
+        """Return a snapshot of the latest listing by its whole id, without what notes say.  This does not block."""
+        listing = self._latest
+        snapshots = listing.snapshots if listing is not None else ()
+        return next((snapshot for snapshot in snapshots if snapshot.id == snapshot_id), None)
+
     def progress(self, repository: Repository) -> ListingProgress:
         """Return how far :meth:`snapshots` has come.  This does not block."""
         download = self._downloads.get(repository.address)

@@ -312,13 +312,14 @@ class MachineVolumes:
         return self._repositories.progress(repository)
 
     def snapshot_size(self, repository: Repository, snapshot: str) -> int:
-        return restic.size(repository, snapshot)
+        return restic.size(repository, snapshot, self._repositories.recall(snapshot))
 
     def fetch(self, volume: str, operation: str, repository: Repository, snapshot: str) -> None:
         with self._fetching(volume) as fetch, self._staging(volume, operation) as staging:
             if staging.is_complete:
                 return
-            backup = backups.choose(self.snapshots(repository), volume, snapshot)
+            # The operation's check has just listed the repository, and each run of restic derives its key anew.
+            backup = self._repositories.recall(snapshot) or backups.choose(self.snapshots(repository), volume, snapshot)
             if self.warm_copies and any(copy.snapshot == backup.id for copy in self.warm_copies.finished()):
                 try:
                     self._adopt(volume, backup.id, staging, fetch)

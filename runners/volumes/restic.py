@@ -168,9 +168,10 @@ def layout_of(repository: Repository, snapshot: str) -> Layout | None:
     return layouts.of_snapshot(listed[0]) if listed else None
 
 
-def size(repository: Repository, snapshot: str) -> int:
-    """The bytes that the restore of a backup needs."""
-    if (layout := layout_of(repository, snapshot)) is not None:
+def size(repository: Repository, snapshot: str, listed: Snapshot | None = None) -> int:
+    """Return the bytes that the restore of a backup needs.  ``listed`` is that backup, if the caller has it."""
+    layout = layouts.of_snapshot(listed) if listed is not None else layout_of(repository, snapshot)
+    if layout is not None:
         return layout.size + (layout.holes if layout.holes and not _restores_holes(driver(repository), layout) else 0)
     output = _query(repository, ["stats", "--no-lock", "--json", "--mode=restore-size", snapshot], SIZE_S)
     return msgspec.json.decode(output.splitlines()[-1], type=_Stats).total_size

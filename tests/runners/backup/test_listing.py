@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import threading
@@ -15,11 +16,14 @@ import pytest
 from fleet.backups import volume_backups as backups
 from fleet.backups.jobs import Flaw
 from fleet.backups.policy import Policy
-from kernel.ports import VolumeError
+from kernel.ports import Room, VolumeError
 from runners.backup import dumps, integrity, repository
 from runners.backup.shared_listings import Repositories
+from runners.containers.engine import Engine
 from runners.restic import cache, listing
+from runners.restic.process import Restic
 from runners.volumes import restic
+from runners.volumes.port import MachineVolumes
 from tests.distant_repository import RestServer, grow, serving
 
 from .machine import Machine, each_restic, machine
@@ -78,6 +82,30 @@ def test_a_listing_goes_on_for_as_long_as_snapshots_arrive(machine, server, monk
 def test_a_machine_fetches_each_snapshot_once(machine, server):
     assert listed(machine) == listed(machine) == len(repository.snapshots()) == SNAPSHOTS
     assert set(server.fetched.values()) == {1}
+
+
+def test_a_restore_of_a_listed_backup_does_not_look_it_up_again(machine, monkeypatch):
+    (machine.lib / "a/rows").write_text("rows")
+    assert machine.back_up() == 0
+    queries = []
+    attempt = Restic.attempt
+
+    def noted(driver, arguments, *more, **named):
+        queries.append(arguments[0])
+        return attempt(driver, arguments, *more, **named)
+
+    with asyncio.Runner() as runner:
+        port = MachineVolumes(Engine("unix:///nowhere"), runner.get_loop(), str(machine.lib))
+        backup = backups.choose(port.snapshots(machine.repository), "/var/lib/a", "latest")
+        monkeypatch.setattr(Restic, "attempt", noted)
+        size = port.snapshot_size(machine.repository, backup.id)
+        port.prepare("/var/lib/b", "op", Room(0))
+        port.fetch("/var/lib/b", "op", machine.repository, backup.id)
+        port.switch("/var/lib/b", "op", False)
+        port.clean("/var/lib/b", "op")
+    assert not queries
+    assert (machine.lib / "b/rows").read_text() == "rows"
+    assert size == restic.size(machine.repository, backup.id)
 
 
 def test_a_host_without_room_for_a_cache_lists_once_and_still_sees_changes(machine, server, monkeypatch):

@@ -25,6 +25,7 @@ from fleet.backups.manifest import FORMAT, Image, Inventory, Manifest
 from fleet.backups.tasks import RESUME_S
 from fleet.files import archive
 from fleet.files.records import PIECES
+from fleet.records import VOLUME_OPERATIONS, VolumeOperation
 from fleet.volumes.operations import RUNNING_MAX
 from kernel.backups import Snapshot
 from kernel.errors import ArgosyError, Failed
@@ -122,6 +123,32 @@ def test_services_run_on_their_data_until_all_volumes_are_staged(case: Case) -> 
     case.run()
     assert seen == [("running", [b"present"] * len(NAMES) + [b"saved"] * len(NAMES))]
     case.await_running_with(b"saved")
+
+
+def test_the_stopped_services_do_not_wait_for_the_leader_to_notice_the_switch(case: Case, monkeypatch) -> None:
+    monkeypatch.setattr("actors.leader.volumes.volume_operations.RETRY_S", 20.0)
+    case.back_up(FILES)
+    world = case.shell.world
+    switched_at = []
+    case.before(verbs.SWITCH, lambda: switched_at.append(world.now))
+    case.request()
+    case.run()
+    assert world.now - switched_at[0] < 5
+    case.await_running_with(b"saved")
+
+
+def test_a_removal_does_not_wait_for_the_data_that_a_restore_has_kept(case: Case) -> None:
+    give_engine(case.shell, case.shell.fleet.machines[1])
+    mounts = "".join(f"Volume=shop.{name}:/{name}\n" for name in NAMES)
+    case.back_up({"db": container("1", f"[Container]\n{mounts}")})
+    case.request()
+    case.run()
+    began = case.shell.world.now
+    case.shell.ok("app", "remove", "shop", "--volumes", "--yes")
+    assert case.shell.world.now - began < 3
+    operations = map(VolumeOperation.load, stored(case.shell, VOLUME_OPERATIONS).values())
+    assert [(operation.kept_until, operation.leftovers) for operation in operations] == [(0, ())] * len(NAMES)
+    assert not case.shell.fleet.data["a1"]
 
 
 def test_a_service_without_volumes_loses_its_container_only_at_the_switch(
