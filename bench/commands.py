@@ -84,7 +84,14 @@ app remove shop --volumes --yes
 notify heartbeat http://127.0.0.1/alive
 secret set spare
 secret delete spare
+secret recovery-key
+registry login localhost --username ci --password-stdin --no-check
+registry logout localhost
+access grant ci --token
+access revoke ci
+lock wait m1
 ingress disable
+examples examples
 version
 """
 #: The commands that the simulator cannot run, beyond those that the interface names.
@@ -96,6 +103,8 @@ _NOT_RUN = {
         "console, demo, demo-update, down, local boot, local kill, local pause, local resume, start, up"
     ),
     "runs until it is interrupted": "kv watch-exec",
+    "needs a lost machine, or a lost key": "cluster remove, machine remove, release forget, secret recover",
+    "is a tool for debugging": "actor ask, actor kill, actor tell",
 }
 
 
