@@ -6,6 +6,7 @@ import json
 import subprocess
 import threading
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -52,7 +53,11 @@ def costs_of(workstation: Workstation, *words: str) -> Costs:
     start = subprocess.Popen.__init__
 
     def counting_send(client: Client, message: Command, *more: Any) -> int:
-        costs.sent.append(message.verb)
+        connections.callback(client.close)
+        if (
+            message.verb != "authority" or client.server.tells_version
+        ):  # A host of 0.11.0 is asked for its version, which its greeting lacks.
+            costs.sent.append(message.verb)
         return send(client, message, *more)
 
     def counting_start(process: subprocess.Popen[bytes], command: list[str], *more: Any, **options: Any) -> None:
@@ -60,7 +65,7 @@ def costs_of(workstation: Workstation, *words: str) -> Costs:
             costs.programs.append(" ".join((Path(command[0]).name, *command[1:])).split(" -")[0])
         start(process, command, *more, **options)
 
-    with pytest.MonkeyPatch.context() as patch:
+    with ExitStack() as connections, pytest.MonkeyPatch.context() as patch:
         patch.setattr(Client, "_send", counting_send)
         patch.setattr(subprocess.Popen, "__init__", counting_start)
         result = CliRunner().invoke(cli, ["--timeout=600", *words], env=workstation.variables, catch_exceptions=False)
