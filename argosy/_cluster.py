@@ -91,8 +91,8 @@ class Apps(_Subject):
         return self._run(["app", "rollback", "--json", f"--to={to}", *options, "--", name], Deployment)
 
     def restart(self, name: str) -> Sequence[Unit]:
-        """Restart the services, instance by instance."""
-        return self._call(app.RESTART(name, within=self._timeout), list[Unit])
+        """Restart the services in the order of a release, and wait for as long as that makes progress."""
+        return self._call(app.RESTART(name, within=self._timeout, awaits_starts=True), list[Unit])
 
     def remove(self, name: str, *, volumes: bool = False, secrets: bool = False) -> None:
         """Destroy an application; its volumes and secrets are deleted only on request."""

@@ -6,6 +6,7 @@ import math
 
 import pytest
 
+import argosy
 from cli.session import FAILED, TIMED_OUT
 
 from .outcomes import DEADLINE_S
@@ -51,6 +52,13 @@ def test_a_slow_start_succeeds(trial):
     _boot_for(trial, _BOOT_S)
     trial.command("app", "start", APP).require_success()
     assert trial.works()
+
+
+def test_the_python_package_waits_for_a_slow_restart(trial, tmp_path):
+    _boot_for(trial, _BOOT_S)
+    with argosy.connect(endpoint=f"unix://{tmp_path}/socket") as cluster:
+        assert [unit.active for unit in cluster.apps.restart(APP)] == ["active"]
+    assert trial.case.operation.is_done(trial) and trial.works()
 
 
 def test_an_explicit_timeout_holds(trial):
