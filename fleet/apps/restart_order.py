@@ -31,7 +31,9 @@ def services_of(
         units.setdefault(single if single in parts else part, []).extend(own)
     waits = order(Contents(dict(parts)), dict.fromkeys(units, Change.UPDATE), seen, is_first=False)
     first = {name for name in waits if name in specs and databases.written(specs[name]) and not waits[name]}
-    waits |= {name: tuple(sorted(first.union(waits[name]))) for name in waits.keys() - first}
     routed = {name for name in waits if name in specs and specs[name].routes}
     visited = routed.union(*(waits[name] for name in routed))
+    if not first <= visited:  # The file omits what its routes need, so that may be any working service.
+        visited |= first | {name for name in waits if any(map(seen[name].is_up, seen[name].runs))}
+    waits |= {name: tuple(sorted(first.union(waits[name]))) for name in waits.keys() - first}
     return {name: Service(tuple(sorted(own)), waits[name], name in visited) for name, own in units.items()}

@@ -7,7 +7,7 @@ as ``rollout.py`` is.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -28,7 +28,7 @@ class Service(Record, frozen=True):
 
     units: tuple[str, ...]  # its started instances, which take turns
     after: tuple[str, ...] = ()  # the services that must be back before its turn comes
-    has_visitors: bool = False  # it has a route, or one needs it
+    has_visitors: bool = False  # it has a route, or one may need it
 
 
 class RestartRecord(Record, frozen=True):
@@ -76,7 +76,8 @@ def step_in_order(
 ) -> Step:
     """Decide what comes next for several services.  ``group_of`` describes some units of one service.
 
-    Each takes its own :func:`step` once those before it are back.  The first failure stops them all, as in a release.
+    Each takes its own :func:`step` once those before it are back.  After a failure, only units that are down still get
+    their turn, because they may have exited when their dependency was restarted.
     ``pausing`` has the units for which the ingress holds visitors, or has just done so.
     """
     unfinished = set(record.units)
@@ -85,20 +86,39 @@ def step_in_order(
     groups = {name: group_of(one.units) for name, one in services.items() if not unfinished.isdisjoint(one.units)}
     shares = {name: _share(record, group) for name, group in groups.items()}
     away = {name for name, share in shares.items() if not _is_back(share, groups[name])}
-    deferred = _deferred(record, groups, pausing)
-    left: list[RestartRecord] = []
+    free = shares.keys() - _deferred(record, groups, pausing)
+    due = {unit for name in free if away.isdisjoint(services[name].after) for unit in services[name].units}
+    turns = {name: _turn(share, groups[name], due, now)[0] for name, share in shares.items()}
+    failures = {name: turn.failure for name, turn in turns.items() if turn.failure}
+    if failures:
+        due -= {unit for group in groups.values() for unit, member in group.members.items() if member.state.well}
     chosen: list[str] = []
-    for name, share in shares.items():
-        is_due = away.isdisjoint(services[name].after) and name not in deferred and len(chosen) < STEP_UNITS_MAX
-        if not is_due:
-            left.append(replace(share, restarted=()))
-        after, units = step(share if is_due else replace(share, waiting={}), groups[name], now)
-        if after is not None and after.failure:
-            return Step(replace(_joined(record, list(shares.values())), since=after.since, failure=after.failure))
-        left.append(after or RestartRecord({}, (), now if share.restarted else record.since))
+    for name in (name for name in groups if name not in failures):
+        shares[name], units = _turn(shares[name], groups[name], due if len(chosen) < STEP_UNITS_MAX else (), now)
         chosen += units
-    joined = _joined(record, left)
+    joined = _joined(record, list(shares.values()))
+    if failures and not chosen and not _may_lose_dependents(services, shares, failures.keys()):
+        return Step(replace(joined, since=now, failure=next(iter(failures.values()))))
     return Step(joined if joined.units else None, tuple(chosen))
+
+
+def _turn(
+    share: RestartRecord, group: Group, due: Collection[str], now: float
+) -> tuple[RestartRecord, tuple[str, ...]]:
+    """Return a share after a step in which only ``due`` units may be restarted, and the units that are."""
+    candidates = {unit: run for unit, run in share.waiting.items() if unit in due}
+    after, chosen = step(replace(share, waiting=candidates), group, now)
+    after = after or RestartRecord({}, (), now if share.restarted else share.since)
+    return replace(after, waiting={unit: run for unit, run in share.waiting.items() if unit not in chosen}), chosen
+
+
+def _may_lose_dependents(
+    services: Mapping[str, Service], shares: Mapping[str, RestartRecord], failed: Set[str]
+) -> bool:
+    """Return whether a waiting service needs none that has failed, but one whose restart has yet to end."""
+    needs = (services[name].after for name, share in shares.items() if share.waiting and name not in failed)
+    restarting = {name for name, share in shares.items() if share.restarted}
+    return any(failed.isdisjoint(after) and not restarting.isdisjoint(after) for after in needs)
 
 
 def _deferred(record: RestartRecord, groups: Mapping[str, Group], pausing: Collection[str]) -> set[str]:

@@ -95,3 +95,32 @@ def test_no_order_is_stored_while_an_older_host_may_lead(shop: Composed, monkeyp
     begin(shop)
     assert [record.services for record in records(shop)] == [{}, {}]
     assert not finish(shop) and sorted(shop.started) == sorted(IN_ORDER)
+
+
+@pytest.mark.parametrize("loses_machine", [False, True])
+def test_a_global_service_takes_its_turn(shop: Composed, loses_machine: bool) -> None:
+    shop.fleet.books.everywhere.add("shop-agent.service")
+    agent = client_of("store", **CHECKED, deploy={"mode": "global"})
+    assert not shop.up({"store": CHECKED, "agent": agent, "app": client_of("agent")})
+    machines = len(shop.fleet.machines)
+    if loses_machine:
+        shop.fleet.machines[-1].crash()
+        shop.world.run(60)
+        machines -= 1
+    begin(shop)
+    assert not finish(shop)
+    assert shop.started == ["store", "store healthy", *["agent"] * machines, *["agent healthy"] * machines, "app"]
+
+
+def test_a_failure_leaves_no_service_down_that_has_exited_with_its_dependency(shop: Composed) -> None:
+    clients = {"app": client_of("store", restart="no"), "cart": client_of("store")}
+    assert not shop.up({"store": CHECKED, "mail": {}} | clients)
+    shop.check_s = 8
+    begin(shop)
+    shop.stage.wait(lambda: {"store", "mail"} <= set(shop.started))
+    shop.stage.end("shop-mail")
+    shop.world.run(2)
+    shop.stage.end("shop-app")
+    assert "shop-mail.service has failed" in finish(shop)
+    shop.world.run(10)
+    assert set(shop.running()) == {"store", "app", "cart"} and "cart" not in shop.started

@@ -103,3 +103,19 @@ def test_a_service_that_fails_keeps_its_old_container_and_is_named(trial):
     assert report.status == FAILED and "not restarted: shop-app.service" in report.output, report.output
     trial.world.run(15)
     assert trial.works() and not _failures(trial)
+
+
+@_FURTHER
+def test_held_visitors_are_answered_before_an_undeclared_dependency_stops(tmp_path):
+    case = TABLE["restart-readme-no_fault"]
+    api = Service("api", 8000, calls=DATABASE)
+    site = replace(case.site, services=(Service("web", 80, calls="api"), api, case.site.service(DATABASE)))
+    with open_trial(replace(case, site=site), tmp_path) as trial:
+        trial.begin()
+        trial.programs.observers.append(
+            lambda program: program.service.name == DATABASE and setattr(program, "ready_at", program.began + 20)
+        )
+        trial.command("app", "restart", APP).require_success()
+        database = _starts(trial)[0]
+        held = [request for request in trial.visitors.requests if database.began < request.began < database.ready_at]
+        assert {request.result for request in held} == {Result.ANSWERED}, trial.describe()

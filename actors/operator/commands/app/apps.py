@@ -385,7 +385,10 @@ async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
     units = sorted({unit for found in named.values() for unit in found}) or started(parts)
     if not units:
         raise Failed(f"no service of {name} is started; 'argosy app start {name}' starts them")
-    everywhere = [unit for unit in units if (spec := stored.spec(unit)) is not None and spec.is_global]
+    services = _restart_order(fleet, name, parts, {part: started([part]) for part in parts}, units)
+    # A global service that runs on no machine would hold up the others.
+    unordered = [unit for unit in units if not (services and fleet.states_of(unit))]
+    everywhere = [unit for unit in unordered if (spec := stored.spec(unit)) is not None and spec.is_global]
     if everywhere and args.sent_s_ago:
         require_effect(fleet, everywhere, Desired.LAUNCHED, await catch_up_since(call, args.sent_s_ago))
     elif everywhere:
@@ -397,7 +400,6 @@ async def restart_services(call: Call, args: RestartArguments) -> list[UnitRow]:
         change = ChangeArguments(
             others, args.within, args.no_block, awaits_starts=args.awaits_starts, sent_s_ago=args.sent_s_ago
         )
-        services = _restart_order(fleet, name, parts, {part: started([part]) for part in parts}, others)
         await restart_rolling(call, change, OfApplication(name, args.stop_first, services))
     return rows(fleet, units)
 

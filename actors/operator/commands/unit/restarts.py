@@ -63,7 +63,7 @@ async def _find_begun(call: Call, args: ChangeArguments, app: OfApplication | No
     """Return the groups of a restart that a lost host has begun. Those that have succeeded have no record."""
     fleet = call.fleet
     sent_at = await catch_up_since(call, args.sent_s_ago)
-    groups = _by_record(_groups(fleet, await unit_names(call, args.units, paths=True)), app)
+    groups = _by_record(_groups(fleet, await unit_names(call, args.units, paths=True), app), app)
     pending = {unit for record in _records(fleet, groups) if record.since >= sent_at for unit in record.units}
     require_restarted(fleet, [unit for units in groups.values() for unit in units if unit not in pending], sent_at)
     return groups
@@ -75,7 +75,7 @@ async def _order(call: Call, args: ChangeArguments, app: OfApplication | None) -
     for _ in range(EDIT_TRIES):
         await call.read(lambda store: None)  # a quorum confirms that this replica is up to date
         await call.actor.events_taken()
-        groups = _groups(fleet, await unit_names(call, args.units, paths=True))
+        groups = _groups(fleet, await unit_names(call, args.units, paths=True), app)
         await refuse_storage_units(call, groups)
         starts_first = await _starting_first(call, app.name, groups) if app and not app.stops_first else set[str]()
         owners = {*groups, *(unit for units in groups.values() for unit in units)}
@@ -95,7 +95,7 @@ async def list_newer_settings(call: Call, args: VersionArguments) -> list[str]:
     return await newer_settings(call.actor, args.argosy)
 
 
-def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
+def _groups(fleet: FleetMirror, full_names: list[str], app: OfApplication | None) -> dict[str, list[str]]:
     """The launched units that a command names, by the name of their restart."""
     known = fleet.stored_units()
     named: list[str] = []
@@ -103,7 +103,7 @@ def _groups(fleet: FleetMirror, full_names: list[str]) -> dict[str, list[str]]:
     for unit in full_names:
         is_template = names.parse(unit).is_template
         units = known.instances(unit) if is_template else [unit]
-        _check(fleet, known, unit, units)
+        _check(known, unit, units, may_be_global=app is not None)
         named += known.launched(units)
     groups: dict[str, list[str]] = {}
     for unit in sorted(set(named)):
@@ -135,7 +135,7 @@ async def _starting_first(call: Call, application: str, groups: dict[str, list[s
     return {unit for name in order.starts_first for unit in services[name]}
 
 
-def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) -> None:
+def _check(known: StoredUnits, name: str, units: list[str], may_be_global: bool) -> None:
     """Refuse a unit, or a template with these instances, that cannot be restarted in steps."""
     if name not in known and not any(unit in known for unit in units):
         raise Missing(f"unknown unit {name}")
@@ -143,7 +143,7 @@ def _check(fleet: FleetMirror, known: StoredUnits, name: str, units: list[str]) 
         raise BadRequest(f"{name} is a timer: restart it without --rolling")
     if not (launched := known.launched(units)):
         raise Failed(f"{name} is not started; 'argosy unit start' starts it")
-    if (spec := known.spec(launched[0])) is not None and spec.is_global:
+    if not may_be_global and (spec := known.spec(launched[0])) is not None and spec.is_global:
         raise BadRequest(f"{name} is global: 'argosy unit update' with a changed file restarts it machine by machine")
 
 
