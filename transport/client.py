@@ -36,6 +36,8 @@ lazy from .silence import limit_unacknowledged, probe_when_idle
 
 #: Longest time that one endpoint has to answer, in seconds.
 CONNECT_S_MAX = 5.0
+#: Seconds for which an answer that has come in advance is used.  Beside a longer pause, a round trip costs little.
+FRESH_S = 10.0
 #: Seconds for which the machine of one of several endpoints may be silent before its link counts as lost.
 SILENT_S = 5
 #: Seconds in which an endpoint must accept a connection before ssh is tried as well.
@@ -139,6 +141,7 @@ class Client:
         #: By number, those of them that are under way, and the replies that have arrived and are not used yet.
         self._ahead: dict[int, object] = {}
         self._replies: dict[int, list[Any]] = {}
+        self._replied_at = 0.0
         self.server: Hello | None = None
         #: Is called before the first request to a host whose hello does not tell its version, and may raise.
         self.check_version: Callable[[Client, float], None] | None = None
@@ -150,24 +153,19 @@ class Client:
     def ask(self, message: Any, timeout: float, path: str = "control", inquiry: Inquiry | None = None) -> Any:
         """Ask an actor (clients reach the control actor only).
 
-        An answer that has come in advance is used once, and only if nothing has been sent since.
+        An answer or error that has come in advance is used once, while it is fresh and nothing has been sent since.
         Raises ``RemoteError``, ``ClientTimeout`` or ``UnreachableError``.
         """
-        for number, reply in self._replies.items():
-            if reply[2] and self._ahead[number] == message:
-                return unpack(self._replies.pop(number)[3])
         self._await_posted(0, timeout)
         deadline = time.monotonic() + timeout
         expected = [request for request in self.expected if request.message != message]
-        self.expected = []
-        number = self._send(message, path, timeout, deadline, expected)
-        with self._closing_on_failure(timeout):
-            reply = (
-                self._await_inquiring(number, deadline, timeout, inquiry) if inquiry else self._await(deadline, number)
-            )
+        self.expected = expected
+        reply = self._early_reply(message)
+        if reply is None:
+            self.expected = []
+            reply = self._exchange(message, path, timeout, expected, inquiry)
         value = unpack(reply[3])
         if reply[2]:
-            self._await_ahead(deadline - timeout + max((request.timeout for request in expected), default=0.0))
             return value
         self.drop_answers()
         if value[0] == "ask_voter" and not self._sent_on:
@@ -178,13 +176,35 @@ class Client:
             return self.ask(message, max(0.1, deadline - time.monotonic()), path, inquiry)
         raise RemoteError(str(value[0]), str(value[1]))
 
+    def _early_reply(self, message: object) -> list[Any] | None:
+        if time.monotonic() - self._replied_at >= FRESH_S:
+            self.drop_answers()
+        number = next((number for number in self._replies if self._ahead[number] == message), None)
+        return None if number is None else self._replies.pop(number)
+
+    def _exchange(
+        self, message: object, path: str, timeout: float, ahead: Sequence[Request], inquiry: Inquiry | None
+    ) -> list[Any]:
+        """Send a request with the questions in ``ahead``, and return its reply."""
+        began = time.monotonic()
+        deadline = began + timeout
+        number = self._send(message, path, timeout, deadline, ahead)
+        with self._closing_on_failure(timeout):
+            reply = (
+                self._await_inquiring(number, deadline, timeout, inquiry) if inquiry else self._await(deadline, number)
+            )
+        if reply[2]:
+            self._await_ahead(began + max((request.timeout for request in ahead), default=0.0))
+        self._replied_at = time.monotonic()
+        return reply
+
     def drop_answers(self) -> None:
         """Forget the answers that have come in advance."""
         self._ahead = {}
         self._replies = {}
 
     def _await_ahead(self, deadline: float) -> None:
-        """Wait for the questions that were sent in advance.  One that fails is simply asked again when it is due."""
+        """Wait for the questions that were sent in advance.  One that gets no reply is asked again when due."""
         try:
             while unanswered := self._ahead.keys() - self._replies.keys():
                 self._await(deadline, *unanswered)

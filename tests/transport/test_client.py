@@ -125,6 +125,7 @@ def test_an_expected_answer_is_used_once_and_only_until_something_else_is_sent(
 ) -> None:
     sent = []
     send = Client._send
+    monkeypatch.setattr("transport.client.FRESH_S", PATIENCE_S)
     monkeypatch.setattr(Client, "_send", lambda *arguments: sent.append(arguments[1]) or send(*arguments))
     with closing(Client([listener.endpoint], credentials(cluster))) as client:
         client.expected = [Request(message, PATIENCE_S) for message in "abcd"]
@@ -146,6 +147,28 @@ def test_an_expected_question_fails_only_when_it_is_due(listener: Listener, clus
         assert client.ask("y", PATIENCE_S) == ["client", "y"]
         with pytest.raises(RemoteError, match="boom"):
             client.ask("boom", PATIENCE_S)
+
+
+@pytest.mark.provokes("boom")
+def test_the_error_of_an_expected_question_is_not_lost(listener: Listener, cluster: Cluster) -> None:
+    """A host reports the failure of a slow step once, and begins the step anew if it is asked again."""
+    with closing(Client([listener.endpoint], credentials(cluster))) as client, pytest.MonkeyPatch.context() as patch:
+        patch.setattr("transport.client.FRESH_S", PATIENCE_S)
+        client.expected = [Request("boom", PATIENCE_S)]
+        client.ask("x", PATIENCE_S)
+        patch.setattr(Control, "on_receive", lambda *_: "begun anew")
+        with pytest.raises(RemoteError, match="boom"):
+            client.ask("boom", PATIENCE_S)
+        assert client.ask("boom", PATIENCE_S) == "begun anew"
+
+
+def test_an_expected_answer_is_not_used_after_a_pause(listener: Listener, cluster: Cluster) -> None:
+    with closing(Client([listener.endpoint], credentials(cluster))) as client, pytest.MonkeyPatch.context() as patch:
+        client.expected = [Request("state", PATIENCE_S)]
+        client.ask("x", PATIENCE_S)
+        patch.setattr(Control, "on_receive", lambda *_: "changed")
+        patch.setattr("transport.client.time", SimpleNamespace(monotonic=lambda: time.monotonic() + 60))
+        assert client.ask("state", PATIENCE_S) == "changed"
 
 
 def test_posts_do_not_wait_for_answers_until_their_window_is_full(listener: Listener, cluster: Cluster) -> None:

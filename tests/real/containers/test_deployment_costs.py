@@ -67,6 +67,7 @@ def costs_of(workstation: Workstation, *words: str) -> Costs:
 
     with ExitStack() as connections, pytest.MonkeyPatch.context() as patch:
         patch.setattr(Client, "_send", counting_send)
+        patch.setattr("transport.client.FRESH_S", 600)
         patch.setattr(subprocess.Popen, "__init__", counting_start)
         result = CliRunner().invoke(cli, ["--timeout=600", *words], env=workstation.variables, catch_exceptions=False)
     costs.output = result.output
