@@ -307,7 +307,7 @@ class ClientSession:
     def expect(self, *queries: Query[Any], timeout: float | None = None) -> None:
         """Send these queries with the next command, so that fetching them afterwards costs no round trip.
 
-        Any other command drops their answers.  They must be harmless if they are repeated, or not needed.
+        Any other command drops their answers, and so does a pause.  They must be harmless if repeated, or not needed.
         """
         self._expected += [Request(query.command, timeout or self.timeout) for query in queries]
 
@@ -350,6 +350,7 @@ class ClientSession:
             )
         wait = timeout if timeout is not None else self.timeout
         try:
+            self._expect_refresh(verb)
             answer = self._ask_with_quorum(Command(verb, args), wait - min(STATUS_S, wait / 5))
         except RemoteError as error:
             die(str(error), outcome_of(error).exit)
@@ -420,6 +421,12 @@ class ClientSession:
             time.sleep(_REPEAT_S)
         return False
 
+    def _expect_refresh(self, verb: str) -> None:
+        """Send the question of :meth:`_refresh` with a command, unless that may change the voters."""
+        self.client()  # It reads the context file.
+        if self._stale is not None and (self._expected or verb.startswith(("app.", "unit."))):
+            self._expected.append(_status_request())
+
     def _refresh(self) -> None:
         """Update the context file, once per run and only after an answer has shown that the connection works."""
         context = self._stale
@@ -485,12 +492,9 @@ class ClientSession:
         if self.checks_version and not isinstance(client, Client) and not self._is_local_checked:
             refuse_old_host(client, seconds)  # The Unix socket has no hello.
             self._is_local_checked = True
-        expected = self._expected
+        if isinstance(client, Client):
+            client.expected += self._expected
         self._expected = []
-        keeps_voters = expected or command.verb.startswith(("app.", "unit."))
-        if keeps_voters and isinstance(client, Client):
-            for_refresh = [_status_request()] if self._stale is not None else []
-            client.expected += [*expected, *for_refresh]
         if self._window > 1 and isinstance(client, Client):
             return client.post(command, seconds, self._window)
         deadline = time.monotonic() + seconds

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+import argosy
 from cli import session
 from kernel.actor import Actor
 from transport import tls
@@ -70,7 +71,7 @@ def _host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     ],
 )
 def test_a_command_asks_and_loads_only_what_it_needs(words: str, sent: list[str]) -> None:
-    never_late = "import cli.session; cli.session._PROMPT_S = 600"
+    never_late = "import cli.session, transport.client; cli.session._PROMPT_S = transport.client.FRESH_S = 600"
     printed, modules = run(never_late + _PRINTS_TRANSMISSIONS, *words.split())
     assert [line.split()[1] for line in printed.splitlines() if line.startswith("SENT")] == sent
     heavy = {"fleet.unitfile", "fleet.steering.election", "cli.apps.progress", "asyncio", "subprocess", "hashlib"}
@@ -82,6 +83,16 @@ def test_the_package_loads_little() -> None:
     _, modules = run("import argosy; argosy.connect().apps.list()")
     assert not {"click", "subprocess", "actors.operator.verbs.machine"} & modules
     assert len(modules) < 190
+
+
+def test_a_call_of_the_package_is_one_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    verbs = []
+    answer = Control.on_receive
+    monkeypatch.setattr(Control, "on_receive", lambda host, one: verbs.append(one.message.verb) or answer(host, one))
+    with argosy.connect() as cluster:
+        cluster.apps.list()
+        cluster.apps.list()
+    assert verbs == ["app.list"] * 2
 
 
 def test_a_listing_that_has_waited_asks_again_whether_there_is_a_leader(monkeypatch: pytest.MonkeyPatch) -> None:
