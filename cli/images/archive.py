@@ -24,6 +24,7 @@ from msgspec import Struct
 from fleet.images import manifest, names
 from fleet.images.manifest import Digest
 
+from . import _programs
 from .docker import ImageError
 
 _GZIP = b"\x1f\x8b"
@@ -88,7 +89,11 @@ class Layered(ABC):
             file = _uncompressed(stored)
             if file is stored:
                 return file.seek(0, io.SEEK_END)
-            return sum(map(len, iter(lambda: file.read(_READ_BYTES), b"")))
+            size = 0
+            while part := file.read(_READ_BYTES):
+                _programs.raise_if_stopped()
+                size += len(part)
+            return size
 
 
 def _uncompressed(file: IO[bytes]) -> IO[bytes]:

@@ -64,12 +64,14 @@ def fix_images(
         wanted.append(Wanted(one.unit, one.image, _pull(one.container.pull, refresh)))
         if wanted[-1].pull is Pull.ALWAYS and (refresh or one.container.pull == "always"):  # "newer" may fail
             must_be_new.add(one.unit)
-    found = _ask_cluster(session, application, wanted) if wanted else None
+    # The answer is only used after short builds that change nothing.  Others may have deployed during longer ones.
+    if wanted and all(wish.pull is not Pull.ALWAYS for wish in wanted):  # Registries limit their requests.
+        session.expect(image_verbs.RESOLVE.query(application, wanted), timeout=_seconds_for(session, wanted))
     with ExitStack() as stack, _exiting():
         built = _build(session, builds, application, dry_run, held or stack, refresh, None if dry_run else build_caches)
     pins = {one.unit: built.by_tag.get(names.canonical(one.image), "") for one in unfixed}
-    if found is not None:
-        pins |= _resolve(session, application, wanted, found, dry_run, built.sources, must_be_new)
+    if wanted:
+        pins |= _resolve(session, application, wanted, dry_run, built.sources, must_be_new)
     if sources is not None:
         sources |= built.sources
 
@@ -100,12 +102,12 @@ def _resolve(
     session: ClientSession,
     application: str,
     wanted: list[Wanted],
-    found: Resolution,
     dry_run: bool,
     sources: dict[str, docker.Present],
     must_be_new: set[str],
 ) -> dict[str, str]:
     """The image of each unit; exits if one of ``must_be_new`` would keep the digest that its registry gave before."""
+    found = _ask_cluster(session, application, wanted)
     answers = dict(zip(wanted, found.images, strict=True))
     borrowed = sorted({one.image for one, got in answers.items() if names.is_borrowed(got.image)})
     session.expect(*(image_verbs.SHOW.query(names.borrowed(application, image)) for image in borrowed))
@@ -128,8 +130,11 @@ def _resolve(
 
 
 def _ask_cluster(session: ClientSession, application: str, wanted: list[Wanted]) -> Resolution:
-    seconds = max(session.timeout, RESOLVE_S * len({wish.image for wish in wanted}))
-    return session.fetch(image_verbs.RESOLVE.query(application, wanted), seconds)
+    return session.fetch(image_verbs.RESOLVE.query(application, wanted), _seconds_for(session, wanted))
+
+
+def _seconds_for(session: ClientSession, wanted: list[Wanted]) -> float:
+    return max(session.timeout, RESOLVE_S * len({wish.image for wish in wanted}))
 
 
 def _ask_again(session: ClientSession, application: str, answers: Mapping[Wanted, Resolved]) -> dict[Wanted, Resolved]:
@@ -258,10 +263,9 @@ def _build(
     platform = platforms.DefaultPlatform(session, application)
     for build in builds:
         build.wanted = platform.applied(build.wanted)
-    pushed = {build: session.fetch(image_verbs.SHOW.query(build.tag)) for build in builds}
     builder = Builder(builds, refresh)
     with builder.running(held) as futures:
-        outcomes = Sender(session, pushed, dry_run).run(futures)
+        outcomes = Sender(session, len(builds), dry_run).run(futures)
     builder.export_caches(caches or {})
     for build in builds:  # This order does not depend on which build was faster.
         _report(build.name, outcomes[build])

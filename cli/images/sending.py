@@ -8,14 +8,13 @@ from __future__ import annotations
 import shutil
 import tempfile
 import threading
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any
 
 from actors.operator.verbs import image as image_verbs
-from actors.operator.verbs.image import Pushed
 
 from ..output import show
 from ..session import ClientSession
@@ -47,11 +46,11 @@ class _Reading:
 
 
 class Sender:
-    """``pushed`` has the images that the builds' tags have in the cluster.  A dry run only finds the digests."""
+    """Pushes the images of ``count`` builds.  A dry run only finds the digests."""
 
-    def __init__(self, session: ClientSession, pushed: Mapping[Build, Pushed | None], dry_run: bool) -> None:
+    def __init__(self, session: ClientSession, count: int, dry_run: bool) -> None:
         self._session = session
-        self._pushed = pushed
+        self._progress = show.progress if count == 1 else show.progress_lines
         self._dry_run = dry_run
         self._stop = threading.Event()
         self._threads = ThreadPoolExecutor(IMAGES_MAX, initializer=_programs.STOP.set, initargs=(self._stop,))
@@ -83,8 +82,9 @@ class Sender:
 
     def _accept(self, builds: list[Build]) -> None:
         queries = {}
-        for build in builds:
-            if outcome := push.reused(self._pushed[build], build.image.id):
+        tagged = self._session.fetch_all([image_verbs.SHOW.query(build.tag) for build in builds])
+        for build, pushed in zip(builds, tagged, strict=True):
+            if outcome := push.reused(pushed, build.image.id):
                 self._outcomes[build] = outcome
             else:
                 queries[build] = image_verbs.LAYERS.query(build.tag, build.image.layers)
@@ -92,13 +92,12 @@ class Sender:
         self._waiting += [_Reading(build, push.known_sizes(self._session, query)) for build, query in queries.items()]
 
     def _begin_readings(self) -> None:
-        progress = show.progress if len(self._pushed) == 1 else show.progress_lines
         for reading in list(self._waiting):
             if reading.sizes is not None:
                 reading.sizes |= self._sizes
             if self._may_begin(reading):
                 self._waiting.remove(reading)
-                image = push.read_image(reading.build.image, reading.build.tag, reading.sizes, progress)
+                image = push.read_image(reading.build.image, reading.build.tag, reading.sizes, self._progress)
                 self._begun[self._threads.submit(reading.files.enter_context, image)] = reading
 
     def _may_begin(self, reading: _Reading) -> bool:

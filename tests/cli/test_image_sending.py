@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
+from concurrent.futures import CancelledError, Future
 from contextlib import contextmanager
+from contextvars import Context
 from pathlib import Path
 from types import SimpleNamespace
 
 import msgspec
 import pytest
 
-from cli.images import docker, sending
+from cli.images import _programs, docker, sending
+from cli.images.archive import open_archive
 from cli.images.builds import Build
 from cli.images.push import Outcome, Parcel
 from fleet.unitfile.container.build_file import BuildFile
 from runners.machine import processes
 
-from ..image_archives import MIB
+from ..image_archives import MIB, write_archive
 from ..mock_session import mock_session
 from ..waiting import PATIENCE_S, wait_until
 
@@ -33,7 +35,7 @@ def send(builds: list[Build], dry_run: bool = False) -> dict[Build, Outcome]:
     futures = [Future[Build]() for _ in builds]
     for future, build in zip(futures, builds, strict=True):
         future.set_result(build)
-    return sending.Sender(mock_session(try_call=lambda _: {}), dict.fromkeys(builds), dry_run).run(futures)
+    return sending.Sender(mock_session(call=lambda _: None, try_call=lambda _: {}), len(builds), dry_run).run(futures)
 
 
 class Engine:
@@ -87,6 +89,18 @@ def test_a_common_new_layer_is_read_once(engine: Engine, dry_run: bool) -> None:
     assert len(send([built(name, "base") for name in "abc"], dry_run)) == 3
     assert engine.read.count("base") == 1
     assert bool(engine.pushes) != dry_run
+
+
+def test_a_stopped_reading_does_not_decompress_its_layers_to_the_end(tmp_path: Path) -> None:
+    def read() -> None:
+        stop = threading.Event()
+        stop.set()
+        _programs.STOP.set(stop)
+        with open_archive(write_archive(tmp_path / "image.tar", [bytes(2 * MIB)], is_oci=True), "web"):
+            pass
+
+    with pytest.raises(CancelledError):
+        Context().run(read)
 
 
 def test_a_failure_ends_a_silent_reading_and_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -17,9 +18,11 @@ from runners.machine import processes
 from ...waiting import PATIENCE_S
 from ..cluster import argosy_command, environment
 from ..engine import IMAGE, missing
+from ..registry import Registry
 from .test_compose_keys import SERVICE, Workstation, workstation
+from .test_deployment_costs import registry
 
-__all__ = ["workstation"]
+__all__ = ["registry", "workstation"]
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing()), pytest.mark.timeout(900)]
 
 
@@ -85,6 +88,29 @@ def test_no_build_outlives_its_command(
         assert output.count("the build failed") == 1
         assert "code: 7" in output
     assert "argosy-build" not in workstation.run("docker", "images")
+
+
+def test_an_image_that_another_deployment_pulls_during_a_build_stays(
+    workstation: Workstation, registry: Registry, gate: socket.socket, tmp_path: Path
+) -> None:
+    def deploy_database(version: int) -> str:
+        registry.publish("db:latest", [registry.busybox], {"Env": ["PATH=/bin", f"VERSION={version}"]})
+        keys = {"image": f"{registry.host}/db:latest", "pull_policy": "missing", "command": ["sleep", "1d"]}
+        project = workstation.write("pulled", keys | {"stop_signal": "SIGKILL"})
+        workstation.argosy("app", "deploy", "--pull", project)
+        return project
+
+    project = json.loads(Path(deploy_database(1), "compose.yaml").read_text())
+    write_project(tmp_path, [f"RUN busybox nc 127.0.0.1 {gate.getsockname()[1]} -e sh"])
+    project["services"] |= json.loads((tmp_path / "compose.yaml").read_text())["services"]
+    (tmp_path / "compose.yaml").write_text(json.dumps(project | {"name": "pulled"}))
+    with ThreadPoolExecutor() as threads:
+        slow = threads.submit(workstation.argosy, "app", "deploy", str(tmp_path))
+        with gate.accept()[0]:
+            deploy_database(2)
+        slow.result()
+    assert workstation.inside("pulled", "echo $VERSION").strip() == "2"
+    workstation.argosy("app", "remove", "pulled")
 
 
 def test_images_with_a_common_step_stay_the_same(
