@@ -176,6 +176,7 @@ class ClientSession:
     #: whether a host that is too old for this client gets no commands
     checks_version: bool = True
     _is_local_checked: bool = False
+    _will_refresh: bool = False  # Callers of ``try_ask`` alone, such as the Python package, never do.
     _has_answer: bool = False
     _expected: list[Request] = field(default_factory=list)
     _waited_s: float = 0.0  # for answers
@@ -349,8 +350,8 @@ class ClientSession:
                 USAGE,
             )
         wait = timeout if timeout is not None else self.timeout
+        self._will_refresh = True
         try:
-            self._expect_refresh(verb)
             answer = self._ask_with_quorum(Command(verb, args), wait - min(STATUS_S, wait / 5))
         except RemoteError as error:
             die(str(error), outcome_of(error).exit)
@@ -421,12 +422,6 @@ class ClientSession:
             time.sleep(_REPEAT_S)
         return False
 
-    def _expect_refresh(self, verb: str) -> None:
-        """Send the question of :meth:`_refresh` with a command, unless that may change the voters."""
-        self.client()  # It reads the context file.
-        if self._stale is not None and (self._expected or verb.startswith(("app.", "unit."))):
-            self._expected.append(_status_request())
-
     def _refresh(self) -> None:
         """Update the context file, once per run and only after an answer has shown that the connection works."""
         context = self._stale
@@ -492,9 +487,12 @@ class ClientSession:
         if self.checks_version and not isinstance(client, Client) and not self._is_local_checked:
             refuse_old_host(client, seconds)  # The Unix socket has no hello.
             self._is_local_checked = True
-        if isinstance(client, Client):
-            client.expected += self._expected
+        expected = self._expected
         self._expected = []
+        keeps_voters = expected or command.verb.startswith(("app.", "unit."))
+        if keeps_voters and isinstance(client, Client):
+            for_refresh = [_status_request()] if self._will_refresh and self._stale is not None else []
+            client.expected += [*expected, *for_refresh]
         if self._window > 1 and isinstance(client, Client):
             return client.post(command, seconds, self._window)
         deadline = time.monotonic() + seconds
