@@ -22,6 +22,8 @@ HEALTHY, COMPLETED = {"condition": "service_healthy"}, {"condition": "service_co
 CHECKED = {"restart": "always", "healthcheck": {"test": ["CMD", "true"]}}
 VOLUMES = {
     "data": {"name": "shop_data"},
+    "two": {"name": "shop_two"},
+    "three": {"name": "shop_three"},
     "memory": {"name": "shop_memory", "driver_opts": {"type": "tmpfs", "device": "tmpfs"}},
 }
 SHOP: dict[str, Any] = {

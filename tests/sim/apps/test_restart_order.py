@@ -11,6 +11,7 @@ from actors.local import identity
 from fleet.deploy.restart import RESTARTS, RestartRecord
 from kernel.sim import Faults, World
 
+from ...fleet.compose.projects import volume
 from ..stage import Stage
 from .test_depends_on import CHECKED, HEALTHY, Composed
 
@@ -124,3 +125,20 @@ def test_a_failure_leaves_no_service_down_that_has_exited_with_its_dependency(sh
     assert "shop-mail.service has failed" in finish(shop)
     shop.world.run(10)
     assert set(shop.running()) == {"store", "app", "cart"} and "cart" not in shop.started
+
+
+def test_services_that_may_form_a_quorum_take_turns(shop: Composed) -> None:
+    data = {"node1": "data", "node2": "two", "node3": "three"}
+    nodes = {name: CHECKED | {"image": "galera:11", "volumes": [volume(own)]} for name, own in data.items()}
+    nodes["node1"] |= client_of("node2")
+    assert not shop.up(nodes | {"app": {"depends_on": dict.fromkeys(nodes, HEALTHY)}})
+    begin(shop)
+    assert not finish(shop)
+    assert shop.started == ["node2", "node2 healthy", "node3", "node3 healthy", "node1", "node1 healthy", "app"]
+
+
+def test_services_with_one_image_and_one_volume_restart_together(shop: Composed) -> None:
+    sharing = CHECKED | {"image": "django:6", "volumes": [volume("data")]}
+    assert not shop.up({"site": sharing, "worker": sharing})
+    begin(shop)
+    assert not finish(shop) and sorted(shop.started[:2]) == ["site", "worker"]
