@@ -15,7 +15,7 @@ from functools import cached_property
 
 from ..unitfile.spec import UnitSpec
 from ..volumes import databases, writes
-from .records import Contents
+from .records import Contents, Part
 from .replicas import instance_spec
 
 #: The words by which a setting or a secret names a database, which may be outside the cluster.
@@ -52,6 +52,14 @@ def choose(
     return order
 
 
+def is_early_start_covered(dependent: Part, name: str, dependency: Part) -> bool:
+    """Return whether a dependent is restarted after an error, or its dependency ``name`` shows when it has booted."""
+    if dependent.retries:
+        return True
+    spec = instance_spec(name, dependency.content)
+    return spec.is_checked or bool(spec.routes)
+
+
 class _Rules:
     """Judges the pairs of one release."""
 
@@ -80,7 +88,7 @@ class _Rules:
             or (is_kept_too_briefly and self._is_visited(name))
         ):
             return "a late failure would keep visitors waiting for longer"
-        if not (self._new[name].retries or self._specs[first].is_checked or self._specs[first].routes):
+        if not is_early_start_covered(self._new[name], first, self._new[first]):
             return "neither a health check nor a restart policy covers an early start"
         return ""
 

@@ -55,6 +55,7 @@ from ._blockage import Blockage
 from ._release_preparation import PreparationTurn
 from ._release_turn import Facts, ReleaseFailure, Step
 from ._repairs import Repair
+from .monitor_order import is_early_start_covered
 from .parts import Seen, dependents_first, is_starting_at_work
 from .records import SITE_IS_DOWN, AppRecord, Change, Part, Phase, Progress, Stage
 from .release_edits import Delete, Halt, Revert, Roll, early_stop, needs_rollout, start_edits, unjudged_edits
@@ -294,7 +295,7 @@ class _Turn(PreparationTurn):
         """Return whether the part ``first`` has progressed far enough for the part ``name``, which waits for it.
 
         A part that was stopped early protects nobody by waiting for the end of a rollout. One new instance is enough.
-        A part that overlaps gets only one early start. In a rollback, held visitors are answered before the next stop.
+        A part that overlaps gets only one early start.
         """
         stage = self._stage(first)
         seen = self._facts.seen[first]
@@ -304,20 +305,25 @@ class _Turn(PreparationTurn):
         if stage is Stage.ROLLING and first in self._deployment.overlaps.get(name, ()):
             return seen.is_only_monitored(self._facts.new.parts[first]) and self._stage(name) is not Stage.PLACED
         if stage in (Stage.UP, Stage.DONE):
-            return not self._would_prolong_hold(first, name)
+            return not self._is_early_for_return(first, name)
         return stage is Stage.STARTED and self._may_overtake(name, first)
 
-    def _would_prolong_hold(self, first: str, name: str) -> bool:
-        """Return whether a rollback would stop ``name`` while visitors still wait for ``first``, so that waits add up.
+    def _is_early_for_return(self, first: str, name: str) -> bool:
+        """Return whether a rollback gives ``first`` its monitor time before it replaces ``name``, as any release does.
 
-        A hold may itself wait for the release, so this lasts only for the monitor time, as it does in any release.
+        It does so while visitors are held for ``first``, or their waits would add up. It also does so if nothing shows
+        that ``first`` has booted, and nothing would restart ``name``.
         """
-        if not self._release.restores or name not in self._deployment.replaces or name in self._deployment.starts_first:
+        if not self._release.restores or name not in self._deployment.replaces:
             return False
+        parts = self._facts.new.parts
         runs = self._facts.seen[first].runs
-        ready_times = (run.state.since for unit, run in runs.items() if unit in self._facts.pausing)
-        monitor_s = self._facts.new.parts[first].policy.monitor
-        return any(self._now - min(since, self._progress[first].since) < monitor_s for since in ready_times)
+        if first in self._deployment.replaces and not is_early_start_covered(parts[name], first, parts[first]):
+            awaited = list(runs)
+        else:
+            awaited = [] if name in self._deployment.starts_first else runs.keys() & self._facts.pausing
+        ready_times = (min(runs[unit].state.since, self._progress[first].since) for unit in awaited)
+        return any(self._now - since < parts[first].policy.monitor for since in ready_times)
 
     def _may_overtake(self, name: str, first: str) -> bool:
         """Return whether the part ``name`` may start as soon as ``first`` runs, without waiting until that is healthy.
@@ -381,6 +387,8 @@ class _Turn(PreparationTurn):
         if surplus:
             self._edit_part(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
         elif needs_rollout(name, part, seen) and not self._release.retried:
+            if seen.is_proving and not self._release.is_proven:
+                return  # The new run would displace the only one that is known to work.
             # Behind the maintenance page, a canary would get no request, and keep the site closed.
             skips_canaries = self._release.is_proven or self._deployment.maintenance is not None
             policy = replace(part.policy, canary=0) if skips_canaries else part.policy

@@ -355,10 +355,14 @@ def _monitoring_time(record: RolloutRecord, census: Census) -> float:
     """Return the seconds for which a changed target must stay healthy before it counts as done.
 
     A rollback is in a hurry: it monitors only briefly, and only until one target has shown that the old version works.
+    A person's rollback stops instances that may work, so its first target gets the whole time, unless they are kept.
     """
+    monitor_s = record.policy.monitor
     if not (_is_rollback(record) or record.is_return):
-        return record.policy.monitor
-    return min(record.policy.monitor, TRIAL_S) if census.todo and not record.is_proven else 0.0
+        return monitor_s
+    if record.is_proven or not census.todo:
+        return 0.0
+    return min(monitor_s, TRIAL_S) if _is_rollback(record) or record.keeps_previous else monitor_s
 
 
 def trial_time(record: RolloutRecord) -> float:

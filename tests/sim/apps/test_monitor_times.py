@@ -66,12 +66,32 @@ def test_a_chain_pays_once_in_a_release_and_nothing_in_a_rollback(shop: Composed
     assert monitored.monitoring is None and (monitored.current, monitored.releases) == (3, live.releases)
 
 
-def test_replicas_return_in_turn_as_each_is_ready(shop: Composed) -> None:
+def test_replicas_return_as_each_is_ready_once_the_first_has_been_monitored(shop: Composed) -> None:
     for edition in (1, 2):
         assert not shop.up({"api": chain(edition, deploy={"replicas": 3})["api"]})
     assert last_release_s(shop) > 3 * MONITOR_S
     assert not roll_back(shop)
-    assert shop.started == ["api@1", "api@2", "api@3"] and last_release_s(shop) < MONITOR_S
+    assert shop.started == ["api@1", "api@2", "api@3"] and MONITOR_S < last_release_s(shop) < 2 * MONITOR_S
+
+
+def test_a_rollback_that_fails_late_has_stopped_only_one_replica(shop: Composed) -> None:
+    for edition in (1, 2):
+        assert not shop.up({"api": chain(edition, restart="no", deploy={"replicas": 3})["api"]})
+    shop.started.clear()
+    shop.fleet.do("app.rollback", name="shop")
+    shop.world.run(MONITOR_S - 2)
+    shop.stage.end("shop-api@1")
+    assert shop.ended()["reason"] and set(shop.started) == {"api@1"}
+
+
+def test_a_rollback_lets_an_unchecked_dependency_boot_if_nothing_would_restart_its_dependent(shop: Composed) -> None:
+    for edition in (1, 2):
+        assert not shop.up({"api": chain(edition)["api"], "gateway": chain(edition, restart="no")["gateway"]})
+    shop.started.clear()
+    shop.fleet.do("app.rollback", name="shop")
+    shop.world.run(MONITOR_S - 1)
+    assert shop.started == ["api"]
+    assert not shop.ended()["reason"] and shop.started == ["api", "gateway"]
 
 
 @pytest.mark.parametrize("failing", NAMES)
@@ -91,14 +111,15 @@ def test_a_late_failure_of_any_level_undoes_all_of_them(shop: Composed, failing:
 
 def test_a_new_leader_goes_on_monitoring_a_live_rollback(shop: Composed) -> None:
     slow = {"deploy": {"update_config": {"monitor": "40s"}}}
-    assert not shop.up(chain(1, restart="no", **slow)) and not shop.up(chain(2))
+    fragile = {"api": chain(1, restart="no", **slow)["api"]}
+    assert not shop.up(chain(1, **slow) | fragile) and not shop.up(chain(2))
     second = {unit: stored.hash for unit, stored in shop.stored().items()}
     assert not roll_back(shop)
     change_leader(shop)
     shop.world.run(10)
-    shop.stage.end("shop-gateway")
+    shop.stage.end("shop-api")
     shop.stage.wait(lambda: bool(shop.releases()[-1]["reason"]))
-    assert "gateway" in shop.ended()["reason"] and shop.status()["release"] == 2
+    assert "api" in shop.ended()["reason"] and shop.status()["release"] == 2
     assert {unit: stored.hash for unit, stored in shop.stored().items()} == second
 
 
@@ -220,7 +241,24 @@ def test_a_live_rollback_that_fails_returns_to_the_container_that_it_has_kept(si
 
 
 @alone
-def test_no_command_waits_for_the_monitoring_of_a_rollback(site: Visited) -> None:
+def test_the_next_release_does_not_give_up_the_container_that_a_rollback_has_kept(site: Visited) -> None:
+    site.begin(deploy={"update_config": {"monitor": "30s"}})
+    site.release("2")
+    [second] = site.alive()
+    site.run(0, "rollback")
+    returned = site.runs[-1]
+    site.set_version("3")
+    site.run(0, "deploy", "--no-block")
+    site.world.run(MONITOR_S)
+    assert second.is_alive
+    returned.shim.end(0, status=1)
+    site.settles_on("3")
+    assert [answer for answer in site.visits() if answer != NOTHING] == ["1", "2", "1", "2", "3"]
+    assert max(site.waited.values()) < 0.2
+
+
+@alone
+def test_no_command_is_refused_during_the_monitoring_of_a_rollback(site: Visited) -> None:
     site.begin()
     site.release("2")
     site.release("3")
