@@ -319,9 +319,9 @@ class _Turn(PreparationTurn):
         parts = self._facts.new.parts
         runs = self._facts.seen[first].runs
         if first in self._deployment.replaces and not is_early_start_covered(parts[name], first, parts[first]):
-            awaited = list(runs)
+            awaited = set(runs)
         else:
-            awaited = [] if name in self._deployment.starts_first else runs.keys() & self._facts.pausing
+            awaited = set() if name in self._deployment.starts_first else runs.keys() & self._facts.pausing
         ready_times = (min(runs[unit].state.since, self._progress[first].since) for unit in awaited)
         return any(self._now - since < parts[first].policy.monitor for since in ready_times)
 
