@@ -37,11 +37,11 @@ lazy from fleet.version import RESUMES_WAITS
 lazy from transport import local
 lazy from transport.ssh_tunnel import Tunnel
 
-from ._window import refuse_old_host
-from .failover import can_serve, only_reads
 lazy from . import resuming
+lazy from ._window import refuse_old_host
 lazy from .context_expiry import why_unusable
 lazy from .context_renewal import refresh
+lazy from .failover import can_serve, only_reads
 lazy from .output.listing_progress import watching
 lazy from .output.terminal import terminal_of
 lazy from .starting_host import await_host

@@ -67,6 +67,7 @@ def test_a_host_collects_no_garbage_among_its_modules(tmp_path):
     printed, modules = run(_COUNTS_COLLECTIONS, "start", "--config", str(tmp_path / "missing.toml"))
     assert printed == "collections: 0, enabled: True, frozen: True\n"
     assert "actors.host_actors" in modules
+    assert not {"cli._window", "cli.failover"} & modules, "only clients need them"
     assert len(modules) < 2300
 
 
