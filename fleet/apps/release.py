@@ -210,9 +210,18 @@ class _Turn(PreparationTurn):
             return self._step()
         erring = _server_errors.awaited(self._record, self._facts, self._excuses)
         self._deployment = replace(self._deployment, erring=erring)
-        if erring or self._awaits_replaced_runs() or self._awaits_repair():
+        if erring or self._has_fresh_crash() or self._awaits_replaced_runs() or self._awaits_repair():
             return self._step()
         return self._go_live()
+
+    def _has_fresh_crash(self) -> bool:
+        """Return whether a rollback would end early with a run that has crashed, and has yet to last since."""
+        names = self._deployment.replaces if self._deployment.ends_early else ()
+        return any(
+            run.state.restarts and self._now - run.state.since < self._facts.new.parts[name].policy.monitor
+            for name in names
+            for run in self._facts.seen[name].runs.values()
+        )
 
     def _withdraw_dependents(self) -> None:
         """Give visitors back to the previous runs of the parts that have started beside a dependency which now falters.

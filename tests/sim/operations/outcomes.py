@@ -14,7 +14,7 @@ from .cluster import REBOOT_S
 from .operations import Novelty
 from .programs import CHECK_S, RETRIES, Program
 from .project import NEW, OLD
-from .sites import DATABASE
+from .sites import APP, DATABASE
 from .table import Combination
 from .trial import Report, Trial
 from .visitors import Request, Result
@@ -303,6 +303,10 @@ class Judge:
             return
         if not self._case.operation.is_followed and not status:
             return
+        if self._has_failed_after_rollback():
+            if not re.search(self._case.condition.cause, trial.command("app", "releases", APP).output):
+                yield Violation(Rule.CAUSE, "the list of releases does not")
+            return
         if (status == 0) != (self.outcome is Outcome.SUCCEEDS):
             yield Violation(Rule.STATUS, f"it exits with {status}, but {self.outcome.value}")
         if status and not re.search(self._case.condition.cause or "written", self._last_lines):
@@ -312,6 +316,13 @@ class Judge:
         for words in trial.typed_remedies:
             if words not in self._last_lines:
                 yield Violation(Rule.REMEDY, f"its last lines do not name '{words}', without which the site is down")
+
+    def _has_failed_after_rollback(self) -> bool:
+        """Return whether a rollback has warned of a late failure, and returned before the first exit."""
+        trial = self._trial
+        if self._report.status or self.outcome is Outcome.SUCCEEDS or "even after this command" not in self._last_lines:
+            return False
+        return trial.new_programs[0].has_exited and trial.reported_at < trial.new_programs[0].ended
 
     def _check_outage(self) -> Iterator[Violation]:
         trial = self._trial
