@@ -19,6 +19,7 @@ import pytest
 
 from fleet.images.port import LocalImage
 from kernel.sim import Faults, World
+from runners.sim import processes
 from tests.sim.apps.test_depends_on import Composed
 from tests.sim.apps.test_reaching import IMAGE, Cluster, add_bridges
 from tests.sim.images.yard import Yard
@@ -51,6 +52,7 @@ def main() -> None:
         World(1, Faults()) as world,
         _connected(Yard(world, Path(folder))) as yard,
     ):
+        patch.setattr(processes, "IMAGE_S", 0.0)  # Otherwise each command would wait for a pull of the same image.
         for engine in yard.engines.values():
             engine.images[IMAGE] = LocalImage(IMAGE.partition("@")[2])
         Composed(yard, patch)
