@@ -26,6 +26,7 @@ from cli.etcd_flags import table as etcd_flags
 from cli.main import SECTIONS, cli
 from cli.usage import _summaries
 from cli.usage.help import load_summaries
+from fleet.apps.live_monitoring import WAIT_S_MAX
 from fleet.apps.records import PARTS_MAX, UNITS_MAX
 from fleet.cluster.limits import WARNING_PERCENT, Limit
 from fleet.conflicts import TABLE, Decision, Kind, Rule
@@ -342,11 +343,12 @@ def operations() -> Iterator[str]:
     """Which operations may overlap, by the one that is running."""
     yield (
         "`argosy cluster operations` lists the long operations in progress. When you request another one, the cluster\n"
-        "does one of three things, as the section of the running operation describes:"
+        "does one of four things, as the section of the running operation describes:"
     )
     yield (
         "- It lets both run.\n"
         "- It refuses the new one. The command changes nothing, exits with 1, and names the running operation.\n"
+        f"- It lets the new one wait for up to {WAIT_S_MAX:g} s, and refuses it only then.\n"
         "- It cancels the running one, and begins the new one."
     )
     yield (
@@ -363,7 +365,7 @@ def operations() -> Iterator[str]:
         by_rule: dict[Rule, list[Kind]] = {}
         for requested, rule in row.rules.items():
             by_rule.setdefault(rule, []).append(requested)
-        effects = {Decision.REFUSE: "is refused", Decision.CANCEL: "cancels it"}
+        effects = {Decision.REFUSE: "is refused", Decision.WAIT: "waits", Decision.CANCEL: "cancels it"}
         for scope in dict.fromkeys(rule.scope for rule in by_rule):
             rules = [rule for rule in by_rule if rule.scope == scope]
             rows = [(", ".join(by_rule[rule]), effects[rule.decision], rule.reason) for rule in rules]

@@ -16,6 +16,12 @@ _NAMED_MAX = 5
 
 def of_release(name: str, app: AppRecord) -> Claim | None:
     """Describe an application's release or removal."""
+    if app.deployment is None and app.monitoring is not None:
+        refusal = (
+            f"release {app.current} of {name} is still being monitored, and nothing was changed. Try again, or return "
+            f"to release {app.monitoring.former} with 'argosy app rollback {name} --to {app.monitoring.former}'"
+        )
+        return Claim(Kind.MONITORED_ROLLBACK, f"the monitoring of release {app.current} of {name}", refusal, (name,))
     if app.deployment is None:
         return None
     if app.deployment.phase is Phase.REMOVING:

@@ -17,6 +17,7 @@ class Kind(StrEnum):
     """A kind of operation, or a stage of one that has rules of its own.  The value is its name in the manual."""
 
     DEPLOYMENT = "deployment"
+    MONITORED_ROLLBACK = "monitored rollback"
     FAILED_RELEASE = "failed release"
     DATA_ROLLBACK = "data rollback"
     PARTIAL_ROLLBACK = "partial data rollback"
@@ -57,6 +58,7 @@ class Decision(StrEnum):
 
     ALLOW = "allow"
     REFUSE = "refuse"  # the requested one
+    WAIT = "wait"  # the requested one, briefly
     CANCEL = "cancel"  # the running one
 
 
@@ -120,8 +122,16 @@ class Conflict(Failed):
         self.claim = claim
 
 
+class Postponed(Conflict):
+    """The running operation is about to end, so the host repeats the requested one after it."""
+
+
 def _refuse(reason: str, *kinds: Kind, scope: Scope = Scope.APPLICATION) -> dict[Kind, Rule]:
     return dict.fromkeys(kinds, Rule(Decision.REFUSE, reason, scope))
+
+
+def _wait(reason: str, *kinds: Kind) -> dict[Kind, Rule]:
+    return dict.fromkeys(kinds, Rule(Decision.WAIT, reason))
 
 
 def _cancel(reason: str, *kinds: Kind, scope: Scope = Scope.APPLICATION) -> dict[Kind, Rule]:
@@ -130,10 +140,11 @@ def _cancel(reason: str, *kinds: Kind, scope: Scope = Scope.APPLICATION) -> dict
 
 _SCHEDULED = (Kind.SCHEDULED_UPDATE, Kind.SCHEDULED_DRILL)
 _REQUESTED_RUNS = (Kind.REHEARSAL, Kind.DRILL)
+_CONTROLS = (Kind.START, Kind.STOP, Kind.RESTART, Kind.RESTORE)
 
 _DURING_RELEASE = {
     **_refuse("The data may fit neither the old release nor the new one.", Kind.CLONE, *_REQUESTED_RUNS, *_SCHEDULED),
-    **_refuse("The release decides which services run.", Kind.START, Kind.STOP, Kind.RESTART, Kind.RESTORE),
+    **_refuse("The release decides which services run.", *_CONTROLS),
 }
 _ONE_RELEASE = "An application has one release in progress at a time."
 _ENDED_BY_REMOVAL = _cancel("The application is going away.", Kind.REMOVAL)
@@ -180,6 +191,18 @@ TABLE: dict[Kind, Row] = {
             **_DURING_RELEASE,
             **_refuse(_ONE_RELEASE, Kind.DEPLOYMENT),
             **_cancel("The release is undone together with its data.", Kind.DATA_ROLLBACK),
+            **_ENDED_BY_REMOVAL,
+        },
+    ),
+    Kind.MONITORED_ROLLBACK: Row(
+        "the rest of a rollback's `monitor` time, after its command has returned",
+        "Another `app rollback`, and `app stop` without a service, end the monitoring at once.",
+        {
+            **_wait(
+                "The previous release may yet come back.", Kind.DEPLOYMENT, Kind.CLONE, *_REQUESTED_RUNS, *_CONTROLS
+            ),
+            **_SCHEDULE_WAITS,
+            **_cancel("A recovery must not wait.", Kind.DATA_ROLLBACK),
             **_ENDED_BY_REMOVAL,
         },
     ),
@@ -347,7 +370,7 @@ def relevant_kinds(request: Request) -> set[Kind]:
 
 
 def decide(running: Iterable[Claim], request: Request) -> list[Claim]:
-    """Return the running operations that a request cancels, or raise :class:`Conflict` if one of them refuses it."""
+    """Return the running operations that a request cancels, or raise :class:`Conflict` if it cannot begin now."""
     canceled = []
     for claim in running:
         rule = rule_for(claim.kind, request.kind)
@@ -355,6 +378,8 @@ def decide(running: Iterable[Claim], request: Request) -> list[Claim]:
             continue
         if rule.decision is Decision.REFUSE:
             raise Conflict(claim.refusal, claim=claim)
+        if rule.decision is Decision.WAIT:
+            raise Postponed(claim.refusal, claim=claim)
         if rule.decision is Decision.CANCEL:
             canceled.append(claim)
     return canceled

@@ -27,6 +27,7 @@ from ..replica.messages import NO_LEADER, LeaderChanged, ReplicaError
 from ..replica.state import Replica
 from ..store_client import StoreClient
 from . import access, rights
+from ._changes.admission import in_turn
 from ._output_rights import may_read_output
 from .access import EtcdRequest, FromToken, FromUser, OnBehalf, Principal
 from .arguments import Arguments
@@ -261,7 +262,7 @@ class Control(StoreClient):
         with _names_checked():
             answer = definition.run(call, arguments)
             if isawaitable(answer):
-                answer = await answer
+                answer = await in_turn(call, answer, partial(definition.run, call, arguments))
                 if logged is not None and not logged.is_stored:
                     await self._audit.store(logged)
             elif logged is not None:  # this actor may be about to be killed: the answer does not wait

@@ -81,8 +81,6 @@ class Facts:
     held: Collection[str] = ()
     #: Those of them whose visitors may not have been answered yet.
     pausing: Collection[str] = ()
-    #: Whether a volume of the application is being restored. It is known only while a live release is monitored.
-    is_restoring: bool = False
     #: How the application's visitors are faring.
     visits: Visits = field(default_factory=Visits)
     #: Whether the application has a service that backs it up.

@@ -1,8 +1,8 @@
 """Keeps a rollback undoable that has gone live before the end of its monitor time.  Pure.
 
-Its version has been live before, so nobody waits for that time. The release ends, and every command sees an application
-at rest. The record keeps the deployment aside, and the leader goes on judging that. A failure opens the release again,
-and rolls it back like any other. The next release ends the monitoring.
+Its version has been live before, so its command does not wait for that time. The release ends, the record keeps the
+deployment aside, and the leader goes on judging that. A failure opens the release again, and rolls it back like any
+other. Meanwhile further commands wait for the outcome (``fleet/conflicts.py``).
 
 See docs/decisions/releases.md#monitor-times-overlap.
 """
@@ -16,6 +16,10 @@ from msgspec.structs import replace
 from .records import AppRecord, Change, Contents, Deployment, Monitoring, Progress, Stage
 from .replicas import instance_spec
 
+#: The most seconds of monitor time that are left when a rollback goes live.
+LEFT_S_MAX = 20.0
+#: The most seconds for which a command waits for them, and for a return. Clients give up after a minute.
+WAIT_S_MAX = 40.0
 #: Docker's default grace period in seconds. A service that asks for more has work to finish after its stop signal.
 _USUAL_GRACE_S = 10.0
 

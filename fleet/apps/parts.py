@@ -60,11 +60,6 @@ class Seen:
         """Whether a unit has started first, and the run that it replaces has yet to end."""
         return any(run.state.is_replacing for run in self.runs.values())
 
-    @property
-    def is_proving(self) -> bool:
-        """Whether a unit is ready, but keeps its previous run until it has stayed so for its monitor time."""
-        return any(run.has_previous and run.state.is_on_trial and run.state.well for run in self.runs.values())
-
     def is_only_monitored(self, part: Part) -> bool:
         """Return whether a rollout has brought all units to the file of ``part``, and none has shown a fault since."""
         active = self.active

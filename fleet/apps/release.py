@@ -121,7 +121,7 @@ class _Turn(PreparationTurn):
     def _monitor_live(self) -> Step:
         """Check a rollback that has gone live early, until it has passed, or another command has taken over."""
         closed = Step(live_monitoring.closed(self._record))
-        if self._facts.is_restoring or live_monitoring.has_expired(self._record, self._facts.new, self._now):
+        if live_monitoring.has_expired(self._record, self._facts.new, self._now):
             return closed
         monitored = self._deployment.replaces
         try:
@@ -210,15 +210,16 @@ class _Turn(PreparationTurn):
             return self._step()
         erring = _server_errors.awaited(self._record, self._facts, self._excuses)
         self._deployment = replace(self._deployment, erring=erring)
-        if erring or self._has_fresh_crash() or self._awaits_replaced_runs() or self._awaits_repair():
+        if erring or self._is_too_fresh() or self._awaits_replaced_runs() or self._awaits_repair():
             return self._step()
         return self._go_live()
 
-    def _has_fresh_crash(self) -> bool:
-        """Return whether a rollback would end early with a run that has crashed, and has yet to last since."""
+    def _is_too_fresh(self) -> bool:
+        """Return whether a rollback would end early with much of a run's monitor time left, or any after a crash."""
         names = self._deployment.replaces if self._deployment.ends_early else ()
         return any(
-            run.state.restarts and self._now - run.state.since < self._facts.new.parts[name].policy.monitor
+            run.state.since + self._facts.new.parts[name].policy.monitor - self._now
+            > (0.0 if run.state.restarts else live_monitoring.LEFT_S_MAX)
             for name in names
             for run in self._facts.seen[name].runs.values()
         )
@@ -396,8 +397,6 @@ class _Turn(PreparationTurn):
         if surplus:
             self._edit_part(name, [Delete(unit) for unit in surplus], Stage.BEGUN, Stage.BEGUN)
         elif needs_rollout(name, part, seen) and not self._release.retried:
-            if seen.is_proving and not self._release.is_proven:
-                return  # The new run would displace the only one that is known to work.
             # Behind the maintenance page, a canary would get no request, and keep the site closed.
             skips_canaries = self._release.is_proven or self._deployment.maintenance is not None
             policy = replace(part.policy, canary=0) if skips_canaries else part.policy

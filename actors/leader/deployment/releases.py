@@ -377,7 +377,6 @@ class Releases(IndexedActor):
             awaited=units.awaited,
             held={name_in(PAUSES, key) for key in self.items(PAUSES)},
             pausing=self._pausing(now) if newest.restores else (),
-            is_restoring=record.monitoring is not None and self._is_restoring(name),
             visits=self._hanging_sites.visits(name, newest.began),
             has_repository=tasks.backup_unit(name) in units.stored,
             backup=units.backup_before(name, newest.number) if record.deployment.backup is not None else None,
@@ -424,11 +423,6 @@ class Releases(IndexedActor):
         return {
             name_in(PAUSES, key) for key, item in self.items(PAUSES).items() if Pause.load(item.value).is_active(now)
         }
-
-    def _is_restoring(self, name: str) -> bool:
-        """Return whether an operation of an application on one of its volumes is under way."""
-        stored = (VolumeOperation.load(item.value) for item in self.items(VOLUME_OPERATIONS).values())
-        return any(operation.application == name and not operation.phase.is_over for operation in stored)
 
     def _followed_releases(self) -> list[tuple[str, float]]:
         """Return the releases whose visitors matter, each by its application and its start time.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -12,9 +12,10 @@ from brain.commands import Compare, Operation
 from brain.store import prefix_end
 from fleet import claims, conflicts
 from fleet.apps.data_jobs import restore_unit
+from fleet.apps.live_monitoring import WAIT_S_MAX
 from fleet.apps.records import APPS, AppRecord
 from fleet.apps.rehearsals.records import CANDIDATES, REHEARSALS, Outcome
-from fleet.conflicts import Claim, Conflict, Kind, Request
+from fleet.conflicts import Claim, Conflict, Kind, Postponed, Request
 from fleet.records import ROLLOUTS, UNITS, VOLUME_OPERATIONS, RolloutRecord, key_of
 from fleet.standby.claims import of_takeover
 
@@ -70,6 +71,25 @@ async def admit_and_commit(call: Call, request: Request, guards: Sequence[Compar
         await call.read(lambda store: None)
         await call.actor.events_taken()
     return 0
+
+
+async def in_turn[T](call: Call, attempt: Awaitable[T], again: Callable[[], Awaitable[T]]) -> T:
+    """Return a command's answer. If a rollback is being monitored, repeat the command once its outcome is settled.
+
+    The command starts from the top, because another release may be live by then.
+    """
+    try:
+        return await attempt
+    except Postponed as postponed:
+        assert postponed.claim is not None
+        request = Request(Kind.DEPLOYMENT, postponed.claim.applications)
+
+    def is_settled() -> bool | None:
+        kinds = {claim.kind for claim in _releases(call.fleet, request, [])}
+        return kinds.isdisjoint({Kind.MONITORED_ROLLBACK, Kind.FAILED_RELEASE}) or None
+
+    await call.until(is_settled, WAIT_S_MAX)
+    return await again()
 
 
 def admit_update(call: Call, name: str) -> None:
@@ -179,6 +199,7 @@ _READERS: tuple[tuple[set[Kind], _Reader], ...] = (
     (
         {
             Kind.DEPLOYMENT,
+            Kind.MONITORED_ROLLBACK,
             Kind.FAILED_RELEASE,
             Kind.DATA_ROLLBACK,
             Kind.PARTIAL_ROLLBACK,

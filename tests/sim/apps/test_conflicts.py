@@ -21,10 +21,10 @@ from actors.rehearsals.work import Interrupted, Work
 from actors.replica.messages import Propose
 from brain import commands
 from fleet.apps.clones.records import CLONES
-from fleet.apps.records import APPS, AppRecord, Moment, Window
+from fleet.apps.records import APPS, AppRecord, Deployment, Moment, Monitoring, Phase, Window
 from fleet.apps.rehearsals.records import REHEARSALS, Outcome, Purpose, Rehearsals, Run, Sponsor
 from fleet.backups import catalog
-from fleet.conflicts import TABLE, Conflict, Decision, Kind, Scope, rule_for
+from fleet.conflicts import TABLE, Conflict, Decision, Kind, Postponed, Scope, rule_for
 from fleet.deploy.restart import RESTARTS
 from fleet.ingress import certificates
 from fleet.operations import SOURCES
@@ -164,8 +164,8 @@ class Scene:
         with suppress(Missing):
             self.ask("volume.delete-snapshot", {"volume": VOLUME, "snapshot": "@absent"})
 
-    def attempt(self, request: Callable[[Scene], object]) -> dict[bytes, bytes] | None:
-        """Return what a command would write first, or None if it is refused."""
+    def attempt(self, request: Callable[[Scene], object]) -> dict[bytes, bytes] | Decision:
+        """Return what a command would write first, or the decision that keeps it from writing."""
         written: dict[bytes, bytes] = {}
 
         async def record(call, command):
@@ -176,10 +176,11 @@ class Scene:
 
         with pytest.MonkeyPatch.context() as patch, suppress(WriteRecorded):
             patch.setattr(Call, "change", record)
+            patch.setattr("actors.operator._changes.admission.WAIT_S_MAX", 0.0)
             try:
                 request(self)
-            except Conflict:
-                return None
+            except Conflict as conflict:
+                return Decision.WAIT if isinstance(conflict, Postponed) else Decision.REFUSE
         return written
 
 
@@ -203,7 +204,7 @@ REQUESTS: dict[Kind, Callable[[Scene], object]] = {
     Kind.BACKUP: _sending("app.backup", **SHOP, repository=REPOSITORY),
     Kind.RESTORE: _sending("app.restore", **SHOP, repository=REPOSITORY, snapshot="bbbb"),
     Kind.START: _sending("app.start", **SHOP, no_block=True),
-    Kind.STOP: _sending("app.stop", **SHOP, no_block=True),
+    Kind.STOP: _sending("app.stop", **SHOP, services=["web"], no_block=True),
     Kind.RESTART: _sending("app.restart", **SHOP, no_block=True),
     Kind.ROLLOUT: lambda scene: scene.ask("unit.update", scene.edited_unit()),
     Kind.REPLACEMENT: lambda scene: scene.ask("unit.submit", scene.edited_unit() | {"replace": True}),
@@ -246,6 +247,9 @@ def _stranded_restore(scene: Scene) -> None:
 
 #: How the stages are reached, and the kinds that no command of their own begins.
 STAGES: dict[Kind, Callable[[Scene], object]] = {
+    Kind.MONITORED_ROLLBACK: lambda scene: scene.plant(
+        key_of(APPS, "shop"), replace(scene.app(), monitoring=Monitoring(2, Deployment(Phase.ROLLING), 0.0))
+    ),
     Kind.FAILED_RELEASE: _failed_release,
     Kind.FAILED_ROLLOUT: _failed_rollout,
     Kind.REHEARSED_RELEASE: _rehearsed_release,
@@ -326,12 +330,13 @@ def _expected(running: Kind, requested: Kind) -> Decision:
     return rule_for(running, requested).decision
 
 
-def _observed(running: Kind, written: dict[bytes, bytes] | None) -> Decision:
-    if written is None:
-        return Decision.REFUSE
+def _observed(running: Kind, written: dict[bytes, bytes] | Decision) -> Decision:
+    if isinstance(written, Decision):
+        return written
     runs = Rehearsals.load(written.get(key_of(REHEARSALS, "shop"), b"{}")).runs
     ends = {
         Kind.DEPLOYMENT: key_of(APPS, "shop"),
+        Kind.MONITORED_ROLLBACK: key_of(APPS, "shop"),
         Kind.DATA_ROLLBACK: key_of(APPS, "shop"),
         Kind.PENDING_UPDATES: ROUND,
     }

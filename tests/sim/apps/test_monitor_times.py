@@ -14,7 +14,7 @@ from fleet.records import key_of
 from ...fleet.compose.projects import volume
 from ..fleet import Fleet
 from .test_depends_on import Composed, shop
-from .visited import CHECK, NOTHING, ROUTE, Visited, site
+from .visited import CHECK, NOTHING, ROUTE, Run, Visited, site
 
 __all__ = ["shop", "site"]
 
@@ -121,6 +121,26 @@ def test_a_new_leader_goes_on_monitoring_a_live_rollback(shop: Composed) -> None
     shop.stage.wait(lambda: bool(shop.releases()[-1]["reason"]))
     assert "api" in shop.ended()["reason"] and shop.status()["release"] == 2
     assert {unit: stored.hash for unit, stored in shop.stored().items()} == second
+
+
+def test_a_long_monitor_time_neither_refuses_the_next_command_nor_is_cut_short(shop: Composed) -> None:
+    for edition in (1, 2):
+        assert not shop.up({"api": chain(edition, deploy={"update_config": {"monitor": "50s"}})["api"]})
+    began = shop.world.now
+    shop.fleet.do("app.rollback", name="shop")
+    assert not shop.ended(60)["reason"] and record(shop.fleet).monitoring is not None
+    shop.fleet.do("app.restart", name="shop", no_block=True)
+    assert 50 < shop.world.now - began < 60
+
+
+@pytest.mark.parametrize("verb", ["rollback", "stop", "remove"])
+def test_the_ways_out_of_an_emergency_do_not_wait_for_the_monitoring(shop: Composed, verb: str) -> None:
+    for edition in (1, 2, 3):
+        assert not shop.up({"api": chain(edition)["api"]})
+    assert not roll_back(shop) and record(shop.fleet).monitoring is not None
+    began = shop.world.now
+    shop.fleet.do(f"app.{verb}", name="shop")
+    assert shop.world.now - began < 2
 
 
 def test_a_rollback_stays_if_a_person_stops_it_or_it_fails_after_its_monitor_time(shop: Composed) -> None:
@@ -240,21 +260,59 @@ def test_a_live_rollback_that_fails_returns_to_the_container_that_it_has_kept(si
     assert max(site.waited.values()) < 0.2
 
 
-@alone
-def test_the_next_release_does_not_give_up_the_container_that_a_rollback_has_kept(site: Visited) -> None:
-    site.begin(deploy={"update_config": {"monitor": "30s"}})
-    site.release("2")
-    [second] = site.alive()
+def roll_back_to_late_failure(site: Visited) -> Run:
+    """Return from version 2 to version 1, which soon exits and never works again. Return the container of 2."""
+    write_with_worker(site, "1", "1")
+    site.run(0, "deploy", "--route", f"web={ROUTE}")
+    write_with_worker(site, "2", "2")
+    site.run(0, "deploy")
+    site.forget_visits()
+    [second] = (run for run in site.alive() if run.version == "2")
     site.run(0, "rollback")
-    returned = site.runs[-1]
-    site.set_version("3")
-    site.run(0, "deploy", "--no-block")
+    returned = next(run for run in site.alive() if run.version == "1")
+    site.fates["1"] = "exits"
+    site.world.call_later(MONITOR_S / 2, lambda: returned.is_alive and returned.shim.end(0, status=1))
+    return second
+
+
+def write_with_worker(site: Visited, version: str, edition: str) -> None:
+    web = {"environment": {"VERSION": version}, "expose": [80], "healthcheck": CHECK, "restart": "always"}
+    site.write(web=web, worker={"environment": {"EDITION": edition}, "restart": "always"})
+
+
+def require_return(site: Visited) -> None:
+    """The rollback has been undone, and the visitors have hardly noticed."""
     site.world.run(MONITOR_S)
-    assert second.is_alive
-    returned.shim.end(0, status=1)
-    site.settles_on("3")
-    assert [answer for answer in site.visits() if answer != NOTHING] == ["1", "2", "1", "2", "3"]
+    site.settles_on("2")
+    assert record(site.yard.fleet).find_release(3).failure
+    assert [answer for answer in site.visits() if answer != NOTHING] == ["2", "1", "2"]
     assert max(site.waited.values()) < 0.2
+
+
+@alone
+def test_a_broken_release_after_a_failing_rollback_returns_to_the_version_that_works(site: Visited) -> None:
+    second = roll_back_to_late_failure(site)
+    write_with_worker(site, "exits", "2")
+    site.run(1, "deploy")
+    require_return(site)
+    assert second.is_alive and record(site.yard.fleet).current == 2
+
+
+@alone
+@pytest.mark.parametrize("command", ["stop worker", "scale worker=0", "deploy"])
+def test_a_command_for_another_service_does_not_end_the_monitoring(site: Visited, command: str) -> None:
+    second = roll_back_to_late_failure(site)
+    write_with_worker(site, "2", "3")
+    site.run(0, *command.split())
+    require_return(site)
+    assert second.is_alive
+
+
+@alone
+def test_a_restart_does_not_give_up_the_container_that_a_rollback_has_kept(site: Visited) -> None:
+    roll_back_to_late_failure(site)
+    site.run(0, "restart")
+    require_return(site)
 
 
 @alone

@@ -38,11 +38,12 @@ def stored_units(fleet: FleetMirror, application: str, parts: Iterable[str]) -> 
     return [unit for one in seen.values() if not one.is_foreign for unit in one.runs]
 
 
-async def settled_parts(call: Call, name: str, only_stops: bool = False) -> dict[str, Part]:
-    """The parts of an application that nothing else is changing."""
+async def settled_parts(call: Call, name: str, stop: StopArguments | None = None) -> dict[str, Part]:
+    """The parts of an application that nothing else is changing, for a start or for this ``stop``."""
     await catch_up(call, name)
     record = find_app(call.fleet, name)
-    admit(call, Request(Kind.STOP if only_stops else Kind.START, (name,)))
+    ended = frozenset({Kind.MONITORED_ROLLBACK} if stop is not None and not stop.services else ())
+    admit(call, Request(Kind.START if stop is None else Kind.STOP, (name,), part_of=ended))
     return with_extras(call.fleet, name, contents(call.fleet, name, record.current).parts)
 
 
@@ -71,7 +72,7 @@ def _chosen(fleet: FleetMirror, parts: Mapping[str, Part], args: ServicesArgumen
 async def stop(call: Call, args: StopArguments) -> list[UnitRow]:
     """Stop services and schedules, each before those that it depends on.  Jobs that have ended stay as they are."""
     fleet = call.fleet
-    parts = await settled_parts(call, args.name, only_stops=True)
+    parts = await settled_parts(call, args.name, args)
     chosen = _chosen(call.fleet, parts, args)
     deadline = call.actor.now() + args.within
     if args.grace is not None:

@@ -27,7 +27,8 @@ from .records import as_host, begin_removal, update
 _REMOVAL_S = 20.0
 #: The operations of production that a new preview waits for.  The others that refuse a clone do not end by themselves.
 _AWAITED = frozenset(
-    {Kind.DEPLOYMENT, Kind.FAILED_RELEASE, Kind.DATA_ROLLBACK, Kind.RESTORE, Kind.VOLUME_RESTORE, Kind.VOLUME_MOVE}
+    {Kind.DEPLOYMENT, Kind.MONITORED_ROLLBACK, Kind.FAILED_RELEASE, Kind.DATA_ROLLBACK, Kind.RESTORE}
+    | {Kind.VOLUME_RESTORE, Kind.VOLUME_MOVE}
 )
 
 

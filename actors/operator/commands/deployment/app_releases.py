@@ -74,6 +74,8 @@ from .app_ports import refuse_collisions
 #: The operations that the release of a backup does not conflict with: it is a step of the restore, and it repairs a
 #: rollback that has restored only some volumes.
 _PART_OF_RESTORE = frozenset({Kind.RESTORE, Kind.PARTIAL_ROLLBACK})
+#: Neither a plan nor a rollback waits for the monitoring of an earlier rollback.
+_AT_ONCE = frozenset({Kind.MONITORED_ROLLBACK})
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +148,9 @@ class _Order:
         if self.request is not None:
             return _PART_OF_RESTORE
         if self.data is not None and self.data.conversion is None:
-            return frozenset({Kind.PARTIAL_ROLLBACK})
+            return _AT_ONCE | {Kind.PARTIAL_ROLLBACK}
+        if self.restores:
+            return _AT_ONCE
         return frozenset({Kind.REHEARSAL, Kind.SCHEDULED_UPDATE}) if self.rehearsal else frozenset()
 
 
@@ -154,7 +158,9 @@ async def plan(call: Call, args: DeployArguments) -> AppPlan:
     """Return what ``app.deploy`` would change with these arguments, without changing anything."""
     files, new = await read_deployed(call, args, is_plan=True)
     refuse_forgotten_choices(call, args, new)
-    draft = await draft_release(call, args.name, files, new, args.search, has_window=args.maintenance, kept=args.kept)
+    draft = await draft_release(
+        call, args.name, files, new, args.search, part_of=_AT_ONCE, has_window=args.maintenance, kept=args.kept
+    )
     await refuse_collisions(call, draft)
     answer = await plan_with_backup(call, draft, files, backup_for(call, args), args.no_snapshot)
     offered = args.evidence.private_values
