@@ -7,7 +7,7 @@ import selectors
 import signal
 import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -20,6 +20,8 @@ STOP = ContextVar[threading.Event]("stop")
 #: Seconds between two looks at that event, and those that a program has to end by itself.
 LOOK_S = 0.2
 _GRACE_S = 5.0
+#: Seconds between two looks at a program for whose progress others wait.
+_WATCH_S = 0.02
 _READ_BYTES = 1024 * 1024
 
 
@@ -29,14 +31,21 @@ def raise_if_stopped() -> None:
         raise CancelledError
 
 
-def outcome_of(process: subprocess.Popen[str]) -> subprocess.CompletedProcess[str]:
-    """Wait for a program.  If the wait is stopped or interrupted, end the program and its children."""
+def outcome_of(
+    process: subprocess.Popen[str], watch: Callable[[], None] | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Wait for a program, and call ``watch`` often meanwhile.
+
+    If the wait is stopped or interrupted, end the program and its children.
+    """
     with ending(process):
         while True:
             with suppress(subprocess.TimeoutExpired):
-                output, _ = process.communicate(timeout=LOOK_S)
+                output, _ = process.communicate(timeout=_WATCH_S if watch else LOOK_S)
                 return subprocess.CompletedProcess(process.args, process.returncode, output)
             raise_if_stopped()
+            if watch:
+                watch()
 
 
 def parts_of(output: IO[bytes]) -> Iterator[bytes]:

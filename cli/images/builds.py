@@ -21,7 +21,6 @@ from pathlib import Path
 from actors.images.pins import Named, named_images
 from actors.operator.arguments import UnitFile
 from fleet.apps.project import image_prefix
-from fleet.container import dockerfile
 from fleet.images import names
 from fleet.unitfile.container import build_file, companions
 from fleet.unitfile.container.words import Findings
@@ -38,6 +37,8 @@ _PAUSE_S = 2.0
 _WAITING_BUILDS = 8
 _LIMIT_VARIABLE = "COMPOSE_PARALLEL_LIMIT"
 _UNBUILT = docker.Present("")
+#: A number above those of all steps of a build.
+_END = sys.maxsize
 
 
 @dataclass(eq=False)
@@ -127,6 +128,9 @@ class Builder:
         self._stop = threading.Event()
         self._failures: list[Exception] = []
         self._own_tags: list[str] = []
+        #: The last step that each build is known to have finished.
+        self._finished = dict.fromkeys(builds, 0)
+        self._progress = threading.Condition()
 
     @cached_property
     def _options(self) -> set[str]:
@@ -141,13 +145,13 @@ class Builder:
         held.callback(docker.remove_tags, self._own_tags)
         threads = ThreadPoolExecutor(self._limit(), initializer=_programs.STOP.set, initargs=(self._stop,))
         self._pull_bases()
-        futures: dict[Build, Future[Build]] = {}
+        futures = set[Future[Build]]()
         try:
             # Threads take the builds in this order, so each waits only for builds that have begun.
             for build, earlier in self._predecessors().items():
                 held.enter_context(build.held)
-                futures[build] = threads.submit(self._run_after, [futures[one] for one in earlier], build)
-            yield set(futures.values())
+                futures.add(threads.submit(self._run_after, earlier, build))
+            yield futures
         finally:
             self._stop.set()
             threads.shutdown(cancel_futures=True)
@@ -176,19 +180,26 @@ class Builder:
             return 1  # It finds base images by their tags, each of which has only one platform at a time.
         return limit if limit > 0 else sys.maxsize
 
-    def _predecessors(self) -> dict[Build, list[Build]]:
-        """Return the builds for which each one waits: its bases, and with the classic builder those that begin alike.
+    def _predecessors(self) -> dict[Build, dict[Build, int]]:
+        """Return the builds for which each one waits, with the step that they must have finished.
 
-        That builder would run a common step twice and reuse only one result, so the next command would change an image.
+        Those are its bases, and with the classic builder those that may share a step.  That builder would run the step
+        twice and reuse only one result, so the next command would change an image.
         """
-        earlier = {build: list(build.bases.values()) for build in self._builds}
-        if self._is_classic:
-            latest: dict[str, Build] = {}
-            for build in self._builds:
-                steps = dockerfile.first_steps(docker.dockerfile_of(build.name, build.wanted, build.folder))
-                earlier[build] += [latest[step] for step in steps if step in latest]
-                latest |= dict.fromkeys(steps, build)
+        earlier = {build: dict.fromkeys(build.bases.values(), _END) for build in self._builds}
+        latest: dict[int, tuple[Build, int]] = {}
+        for build in self._builds if self._is_classic else ():
+            for key, own_step in docker.step_keys(build.name, build.wanted, build.folder).items():
+                if key in latest:
+                    other, step = latest[key]
+                    earlier[build][other] = max(step, earlier[build].get(other, 0))
+                latest[key] = build, own_step
         return earlier
+
+    def _note_finished(self, build: Build, step: int) -> None:
+        with self._progress:
+            self._finished[build] = max(step, self._finished[build])
+            self._progress.notify_all()
 
     def _needs_pull_option(self, build: Build) -> bool:
         """Return whether the builder or the Dockerfile is out of reach, so that only ``--pull`` gets new base images.
@@ -213,15 +224,18 @@ class Builder:
                 outcome = "the build uses this computer's copy, if it has one, which may be outdated"
                 warn(f"warning: {name}: the base image {image} cannot be pulled; {outcome}: {error}")
 
-    def _run_after(self, earlier: list[Future[Build]], build: Build) -> Build:
+    def _run_after(self, earlier: Mapping[Build, int], build: Build) -> Build:
         try:
-            for future in earlier:
-                future.result()
+            with self._progress:
+                self._progress.wait_for(lambda: all(self._finished[one] >= step for one, step in earlier.items()))
+            _programs.raise_if_stopped()
             self._build(build)
         except Exception as error:
             is_own = isinstance(error, docker.ImageError)
             self._failures.append(docker.ImageError(f"{build.unit}: {error}") if is_own else error)
             self._stop.set()
+        finally:
+            self._note_finished(build, _END)
         if self._failures:
             raise self._failures[0]
         return build
@@ -249,6 +263,7 @@ class Builder:
     def _build_on_bases(self, build: Build, wanted: build_file.BuildFile) -> docker.Present:
         """Build an image on this command's base images, although its Dockerfile names them by tags that others move."""
         shows_output = len(self._builds) == 1 and sys.stderr.isatty()
+        on_step = (lambda step: self._note_finished(build, step - 1)) if self._is_classic else None
         for attempt in range(BUILD_TRIES):
             if attempt:
                 build.warnings.append(f"{build.name}: another command replaced its base image, so it was built again")
@@ -256,7 +271,7 @@ class Builder:
             for tag, base in build.bases.items():
                 docker.add_tag(base.image.id, tag)
             image = docker.build(
-                build.name, wanted, build.folder, build.local_tags, self._own_tags, self._loads, shows_output
+                build.name, wanted, build.folder, build.local_tags, self._own_tags, self._loads, shows_output, on_step
             )
             if all(docker.inspect(tag).id == base.image.id for tag, base in build.bases.items()):
                 return image

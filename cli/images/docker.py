@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, nullcontext
 from contextvars import Context
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -92,6 +93,7 @@ def _run(
     folder: Path | None = None,
     output: IO[str] | None = None,
     variables: Mapping[str, str] | None = None,
+    watch: Callable[[], None] | None = None,
 ) -> subprocess.CompletedProcess[str]:
     _programs.raise_if_stopped()
     process = subprocess.Popen(
@@ -105,7 +107,7 @@ def _run(
         text=True,
         errors="replace",
     )
-    return _programs.outcome_of(process)
+    return _programs.outcome_of(process, watch)
 
 
 def inspect(image: str) -> Present:
@@ -236,6 +238,7 @@ def build(
     own_tags: list[str] | None = None,
     loads: bool = False,
     shows_output: bool = False,
+    on_step: Callable[[int], None] | None = None,
 ) -> Present:
     """Build the image of the file ``name`` in ``folder``.
 
@@ -244,6 +247,8 @@ def build(
 
     A separate builder keeps the image to itself without ``--load``, which the classic builder refuses.  ``loads`` says
     that the option is known to exist.  Otherwise it is only used if the image turns out to be missing.
+
+    Unless the output is shown, ``on_step`` gets the numbers of steps that have begun.
     """
     own_tag = f"{_OWN_REPOSITORY}:{secrets.token_hex(12)}"
     tag_options = [f"--tag={tag}" for tag in (own_tag, *tags)]
@@ -252,7 +257,7 @@ def build(
             stack.callback(remove_tags, [own_tag])
         else:
             own_tags.append(own_tag)  # A build that is ended may have set it already.
-        _build(name, wanted, folder, ["--load", *tag_options] if loads else tag_options, shows_output)
+        _build(name, wanted, folder, ["--load", *tag_options] if loads else tag_options, shows_output, on_step)
         try:
             return inspect(own_tag)  # with BuildKit and the containerd store, --iidfile has a digest that is no id
         except ImageError:
@@ -303,7 +308,14 @@ def _repeat(name: str, wanted: BuildFile, folder: Path, *outputs: str) -> None:
     _build(name, cached, folder, ["--quiet", *outputs], shows_output=False)
 
 
-def _build(name: str, wanted: BuildFile, folder: Path, more: list[str], shows_output: bool) -> None:
+def _build(
+    name: str,
+    wanted: BuildFile,
+    folder: Path,
+    more: list[str],
+    shows_output: bool,
+    on_step: Callable[[int], None] | None = None,
+) -> None:
     file = wanted.file if wanted.is_remote else _local_file(name, wanted, folder)
     context = wanted.context if wanted.is_remote else str(folder / wanted.context)
     options = [*wanted.options, *more, *([f"--file={file}"] if file else [])]
@@ -314,13 +326,24 @@ def _build(name: str, wanted: BuildFile, folder: Path, more: list[str], shows_ou
         arguments = ("build", "--force-rm", *options, "--", context)
         log = Path(scratch) / "log"
         progress = pulse(lambda: _progress_of(name, log), each_change=sys.stderr.isatty())
-        with log.open("w") as hidden, nullcontext() if shows_output else progress:
+        with (
+            log.open("w") as hidden,
+            log.open(errors="replace") as written,
+            nullcontext() if shows_output else progress,
+        ):
             output = sys.stderr if shows_output else hidden
-            done = _run(*arguments, folder=folder, output=output, variables=wanted.variables)
+            watch = partial(_report_step, written, on_step) if on_step else None
+            done = _run(*arguments, folder=folder, output=output, variables=wanted.variables, watch=watch)
         if done.returncode:
             tail = "".join(f"\n  {line}" for line in log.read_text(errors="replace").splitlines()[-TAIL_LINES:])
             failure = f"{folder / name}: the build failed"
             raise ImageError(f"{failure}:{tail}" if tail else failure)
+
+
+def _report_step(log: IO[str], on_step: Callable[[int], None]) -> None:
+    """Report the last step in the part of a log that has not been read yet."""
+    if steps := _STEP.findall(log.read()):
+        on_step(int(steps[-1].partition("/")[0]))
 
 
 def _progress_of(name: str, log: Path) -> str:
@@ -329,7 +352,7 @@ def _progress_of(name: str, log: Path) -> str:
     return f"building {name}: step {steps[-1]}" if steps else f"building {name}"
 
 
-def dockerfile_of(name: str, wanted: BuildFile, folder: Path) -> str:
+def _dockerfile_of(name: str, wanted: BuildFile, folder: Path) -> str:
     """The text of a build's Dockerfile; empty if this computer does not have it."""
     file = "" if wanted.is_remote else _local_file(name, wanted, folder)
     try:
@@ -340,15 +363,20 @@ def dockerfile_of(name: str, wanted: BuildFile, folder: Path) -> str:
 
 def needed_images(name: str, wanted: BuildFile, folder: Path) -> set[str]:
     """The canonical names of the images that a build reads, as far as this computer has its Dockerfile."""
-
-    def pairs(option: str) -> dict[str, str]:
-        split = (one.split("=", 2) for one in wanted.options)
-        return {parts[1]: parts[2] for parts in split if parts[0] == option and len(parts) == 3}
-
-    text = dockerfile_of(name, wanted, folder)
-    contexts = pairs("--build-context")
-    in_file = dockerfile.needed_images(text, pairs("--build-arg")) - set(map(names.canonical, contexts))
+    text = _dockerfile_of(name, wanted, folder)
+    contexts = _pairs(wanted, "--build-context")
+    in_file = dockerfile.needed_images(text, _pairs(wanted, "--build-arg")) - set(map(names.canonical, contexts))
     return in_file | dockerfile.needed_images("", {}, contexts.values())
+
+
+def step_keys(name: str, wanted: BuildFile, folder: Path) -> dict[int, int]:
+    """The numbers of a build's steps, by keys that are equal for those that the classic builder may share."""
+    return dockerfile.step_keys(_dockerfile_of(name, wanted, folder), _pairs(wanted, "--build-arg"))
+
+
+def _pairs(wanted: BuildFile, option: str) -> dict[str, str]:
+    split = (one.split("=", 2) for one in wanted.options)
+    return {parts[1]: parts[2] for parts in split if parts[0] == option and len(parts) == 3}
 
 
 def _local_file(name: str, wanted: BuildFile, folder: Path) -> str:

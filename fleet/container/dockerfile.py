@@ -1,9 +1,10 @@
-"""Finds the images that a build needs, so that those of the same project are built first.  Pure."""
+"""Finds the images that a build needs, and the steps that it may share, so that builds can be ordered.  Pure."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 from itertools import pairwise
 
 from ..images import names
@@ -14,6 +15,9 @@ BYTES_MAX = 1024 * 1024
 IMAGE_CONTEXT = "docker-image://"
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?([-+])([^}]*))?\})")
 _SOURCE = re.compile(r"--(?:mount=(?:\S*,)?)?from=([^,]+)")
+#: The instructions in which the builder replaces variables, and what may keep it from that.
+_EXPANDING = frozenset({"ADD", "ARG", "COPY", "ENV", "EXPOSE", "LABEL", "STOPSIGNAL", "USER", "VOLUME", "WORKDIR"})
+_LITERAL = re.compile(r"['\\].*\$")
 _HEREDOC = re.compile(r"\s\d*<<-?\s*([\"']?)([A-Za-z_][\w.-]*)\1")
 
 
@@ -38,23 +42,53 @@ def needed_images(text: str, arguments: Mapping[str, str], contexts: Iterable[st
     return {names.canonical(image) for image in found if image}
 
 
-def first_steps(text: str) -> set[str]:
-    """How the stages begin.  Builds that have none of these in common share no step in the classic builder's cache.
+def step_keys(text: str, arguments: Mapping[str, str]) -> dict[int, int]:
+    """Return the number of each step by a key, which is equal if the classic builder's cache may take steps for equal.
 
-    A stage without steps, and an unknown Dockerfile, begin with an empty text.
+    A key covers the earlier steps of its stage, but neither the base image nor copied files, whose names prove nothing.
+    A stage without steps, and an unknown Dockerfile, have a step without content.
     """
-    steps = set[str]()
-    for before, (instruction, *words) in pairwise([*_instructions(text), ["FROM"]]):
-        if before[0].upper() != "FROM":
-            continue
-        match kind := instruction.upper():
-            case "FROM":
-                steps.add("")
-            case "ADD" | "COPY":  # The cache knows the sources only by their content.
-                steps.add(" ".join([kind, *words[-1:]]))
-            case _:
-                steps.add(" ".join([kind, *words]))
-    return steps or {""}
+    numbers: dict[int, int] = {}
+    stages: dict[str, _Stage] = {}
+    stage = preamble = _Stage()
+    steps = pairwise([*_instructions(text), ["FROM"]])
+    for number, ((instruction, *words), following) in enumerate(steps, 1):
+        kind = instruction.upper()
+        if kind == "FROM":
+            operands = [_expanded(word, preamble.values).lower() for word in words if not word.startswith("--")]
+            base = stages.get(next(iter(operands), ""), _Stage())
+            stage = _Stage(base.key, base.variables.copy())
+            stages |= dict.fromkeys(operands[2:], stage)
+        else:
+            stage.add(kind, words, arguments, preamble.values)
+        if stage is not preamble and (kind != "FROM" or following[0].upper() == "FROM"):
+            numbers.setdefault(stage.key, number)
+    return numbers or {_Stage().key: 1}
+
+
+@dataclass
+class _Stage:
+    """What the classic builder's cache knows of a stage so far."""
+
+    key: int = 0
+    #: The names that ``ENV`` has set.  They hide arguments.
+    variables: set[str] = field(default_factory=set)
+    #: The arguments that have an effect.
+    values: dict[str, str] = field(default_factory=dict)
+
+    def add(self, kind: str, words: list[str], arguments: Mapping[str, str], defaults: Mapping[str, str]) -> None:
+        line = " ".join(words[-1:] if kind in ("ADD", "COPY") else words)
+        expands = kind in _EXPANDING and not _LITERAL.search(line)
+        content = _expanded(line, self.values) if expands else line
+        self.key = hash((self.key, kind, content, frozenset(self.values.items() if kind == "RUN" else ())))
+        pairs = [word.partition("=") for word in words]
+        if kind == "ARG":
+            for name, has_default, written in pairs:
+                default = _expanded(written, self.values) if has_default else defaults.get(name, "")
+                self.values[name] = arguments.get(name, default)
+        elif kind == "ENV":
+            self.variables.update(name for name, _, _ in pairs)
+        self.values = {name: value for name, value in self.values.items() if name not in self.variables}
 
 
 def _instructions(text: str) -> Iterator[list[str]]:

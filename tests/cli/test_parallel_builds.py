@@ -19,7 +19,7 @@ from cli.images import _programs
 from cli.images.project import fix_images
 from cli.images.push import Outcome, Parcel
 from cli.output import _pulse
-from fleet.container.dockerfile import first_steps
+from fleet.container.dockerfile import step_keys
 from runners.machine import processes
 
 from ..mock_session import mock_session
@@ -187,10 +187,49 @@ def test_the_classic_builder_runs_a_common_step_once(project: Project, monkeypat
     project.build()
 
 
-def test_the_first_steps_of_stages() -> None:
-    text = "ARG A\nfrom a\nrun make\nRUN more\nFROM b AS c\nFROM c\nCOPY web/list /app/"
-    assert first_steps(text) == {"RUN make", "", "COPY /app/"}
-    assert first_steps("") == first_steps("FROM a") == {""}
+def test_the_classic_builder_waits_only_for_the_common_steps(project: Project, monkeypatch) -> None:
+    monkeypatch.setenv("BUILD_OPTION", "--rm")
+    dockerfile = "FROM scratch\nRUN common\nARG NAME\nRUN own"
+    steps = "echo 'Step 3/4 : ARG NAME'; sleep 0.3; touch $name.common; echo 'Step 4/4 : RUN own'; await c.begun"
+    for name, earlier in zip("abc", ("a.begun", "a.common", "b.common"), strict=True):
+        project.add(name, f"[ -e {earlier} ] || exit 1; {steps}", dockerfile, f"PodmanArgs=--build-arg=NAME={name}")
+    project.build()
+
+
+@pytest.mark.parametrize(
+    ("steps", "common"),
+    [
+        ("RUN a; ARG X; RUN b; RUN c", [2, 3]),
+        ("ARG X; COPY a /; CMD $X; ENV A=${X}; RUN a", [2, 3, 4]),
+        ("ARG X; WORKDIR /$X", [2]),
+        ("ARG X; ARG Y=$X", [2]),
+        ("ARG Y; RUN echo $X", [2, 3]),
+        ("ENV X=1; ARG X; RUN a", [2, 3, 4]),
+        ("ARG X; ENV X 1; RUN a", [2, 3, 4]),
+        ("ARG X; LABEL a='$X' b=\\$X", [2, 3]),
+        ("ARG X; RUN a; FROM b; RUN b", [2, 5]),
+        ("ARG X; RUN a; FROM first; RUN b", [2]),
+        ("ENV X=1; FROM first; ARG X; RUN a", [2, 4, 5]),
+    ],
+)
+def test_the_steps_that_builds_with_different_arguments_share(steps: str, common: list[int]) -> None:
+    text = f"FROM a AS first; {steps}".replace("; ", "\n")
+    other = step_keys(text, {"X": "2"})
+    assert [number for key, number in step_keys(text, {"X": "1"}).items() if key in other] == common
+
+
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [
+        ("", "FROM a"),
+        ("from a; copy web/list /app/; run  make", "FROM b; COPY api/list /app/; RUN make"),
+        ("FROM a; RUN a; RUN b", "FROM a AS first; RUN a; FROM first; RUN b"),
+        ("ARG X=1; FROM a; ARG X; RUN a", "FROM a; ARG X; RUN a"),
+    ],
+)
+def test_steps_that_are_written_differently_may_be_equal(one: str, other: str) -> None:
+    keys = step_keys(one.replace("; ", "\n"), {}).keys()
+    assert keys == step_keys(other.replace("; ", "\n"), {"X": "1"}).keys() != set()
 
 
 def test_a_cache_is_exported_when_no_build_reads_it(project: Project) -> None:

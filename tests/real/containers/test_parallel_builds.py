@@ -49,9 +49,10 @@ def write_project(folder: Path, steps: list[str]) -> str:
 def start_waiting_builds(
     workstation: Workstation, builder: dict[str, str], gate: socket.socket, folder: Path, count: int
 ) -> subprocess.Popen[str]:
-    """Each build connects to the gate, and then runs the commands that it is sent."""
+    """After a common step, each build connects to the gate, and then runs the commands that it is sent."""
     port = gate.getsockname()[1]
-    project = write_project(folder, [f"RUN busybox nc 127.0.0.1 {port} -e sh # {number}" for number in range(count)])
+    steps = [f"WORKDIR /common\nRUN busybox nc 127.0.0.1 {port} -e sh # {number}" for number in range(count)]
+    project = write_project(folder, steps)
     variables = environment(workstation.cluster.home, **workstation.variables | builder)
     command = [argosy_command(), "app", "plan", project]
     return subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
