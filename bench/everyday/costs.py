@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator
 
 from ..lab import Lab, in_turns, median
 from ..table import Row
 from . import projects
-from .projects import Project
+from .projects import Builder, Project
 from .systems import COMMAND_LINE, PACKAGE, PACKAGE_CALLS, Action, Cost, System, Systems, Way, three_systems
 
 #: The title of each action, and its most CPU time relative to Compose's.
@@ -24,11 +25,11 @@ def commands(lab: Lab) -> list[Row]:
     """A deployment without changes, ``status``, ``logs`` and ``exec``, with few and with many services."""
     systems = lab.shared(three_systems)
     rows: list[Row] = []
-    for size in lab.effort.services:
-        project = projects.shop_with_build(size)
+    for size, builder in itertools.product(lab.effort.services, Builder):
+        project = projects.shop_with_build(size, builder)
         with systems.deployed(project):
             containers = [system.containers() for system in systems]
-            for action in _CPU_GOALS:
+            for action in _CPU_GOALS if builder is Builder.CLASSIC else [Action.DEPLOY]:  # The others build nothing.
                 rows += _rows(lab, systems, action, project)
             for system, before in zip(systems, containers, strict=True):
                 if system.containers() != before:
@@ -39,6 +40,8 @@ def commands(lab: Lab) -> list[Row]:
 def _rows(lab: Lab, systems: Systems, action: Action, project: Project) -> Iterator[Row]:
     title, goal = _CPU_GOALS[action]
     work = f"{title}, {len(project.services)} services"
+    if action is Action.DEPLOY:
+        work += f", {project.builder}"
     ways = (COMMAND_LINE, PACKAGE) if action in PACKAGE_CALLS else (COMMAND_LINE,)
     turns = [(systems.compose, COMMAND_LINE), *((one, way) for way in ways for one in (systems.ours, systems.previous))]
 

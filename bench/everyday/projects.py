@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import Any
 
 from tests.real.network.images import MUSL
@@ -32,6 +33,13 @@ exec httpd -f -h /www
 type Service = dict[str, Any]
 
 
+class Builder(StrEnum):
+    """What the workstation builds with.  Docker chooses BuildKit if it finds the buildx plugin."""
+
+    CLASSIC = "classic builder"
+    BUILDKIT = "BuildKit"
+
+
 @dataclass(frozen=True, slots=True)
 class Project:
     """Services that all change with the project's edition."""
@@ -42,6 +50,7 @@ class Project:
     front: str = ""
     #: The last line of the Dockerfile.
     build_step: str = ""
+    builder: Builder = Builder.CLASSIC
 
     def services_of(self, edition: int) -> dict[str, Service]:
         """Return the services with the variable that they share."""
@@ -80,13 +89,14 @@ def shop(size: int) -> Project:
     return Project(f"shop{size}", {BASE: store, "site": _proxy(BASE, "service_healthy"), **workers}, front="site")
 
 
-def shop_with_build(size: int) -> Project:
+def shop_with_build(size: int, builder: Builder) -> Project:
     """Return the same, with a site whose image is built."""
     plain = shop(size)
-    return Project(plain.name, plain.services | {"site": _built("site", plain.services["site"])}, plain.front)
+    services = plain.services | {"site": _built("site", plain.services["site"])}
+    return Project(plain.name, services, plain.front, builder=builder)
 
 
-def slow_images(count: int) -> Project:
+def slow_images(count: int, builder: Builder) -> Project:
     """Return independent services whose builds mostly wait."""
     services = {f"image{number}": _built(f"image{number}", _server()) for number in range(count)}
-    return Project("images", services, build_step=f"RUN sleep {BUILD_S}")
+    return Project("images", services, build_step=f"RUN sleep {BUILD_S}", builder=builder)

@@ -8,7 +8,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from http.client import HTTPConnection
@@ -20,7 +20,7 @@ from cli.demo.lab.network import in_network
 from tests import docker_compose
 from tests.previous import is_earlier, python_for, version_of
 from tests.real.cluster import argosy_command
-from tests.real.network import clients
+from tests.real.network import clients, current_engine
 from tests.real.network.site import Site
 
 from ..deploy.daily.visitors import PATIENCE_S
@@ -30,7 +30,7 @@ from ..sources import programs_from, uncompiled_sources
 from ..traffic.long_link import RoundTrips, routed_over_long_link
 from ..traffic.sites import server_and_workstation
 from ..waiting import until
-from .projects import BASE, Project, Service
+from .projects import BASE, Builder, Project, Service
 
 ROUND_TRIP_S = 0.05
 #: Seconds that any command may take.
@@ -132,7 +132,7 @@ class System(ABC):
 
     def run(self, action: Action, project: Project, way: Way = COMMAND_LINE) -> Cost:
         """Run a command that must succeed."""
-        engine = ("DOCKER_HOST=unix:///run/docker.sock", f"DOCKER_CONFIG={self._site.folder}/docker")
+        engine = ("DOCKER_HOST=unix:///run/docker.sock", *self._choosing(project.builder))
         command = ("env", f"--chdir={self._folder(project)}", *engine, *self._command(action, project, way))
         round_trips = RoundTrips()
         with ExitStack() as link:
@@ -171,6 +171,16 @@ class System(ABC):
         """Return the ids of the containers that run."""
         with closing(self._server.engine()) as engine:
             return {container["Id"] for container in engine.containers()}
+
+    def _choosing(self, builder: Builder) -> list[str]:
+        """Return the variables that select a builder, whichever plugins this machine has."""
+        config = self._site.folder / f"docker-{builder.name.lower()}"
+        if builder is Builder.BUILDKIT:
+            plugins = current_engine.unpacked("buildx", "docker-buildx") / "usr/libexec/docker/cli-plugins"
+            config.mkdir(exist_ok=True)
+            with suppress(FileExistsError):
+                (config / "cli-plugins").symlink_to(plugins)
+        return [f"DOCKER_CONFIG={config}", f"DOCKER_BUILDKIT={int(builder is Builder.BUILDKIT)}"]
 
     def _folder(self, project: Project) -> Path:
         return self._site.folder / type(self).__name__.lower() / project.name

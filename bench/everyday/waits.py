@@ -12,7 +12,7 @@ from ..deploy.daily.visitors import Experience, Visitors
 from ..lab import Lab, in_turns, median
 from ..table import Row
 from . import projects
-from .projects import Project
+from .projects import Builder, Project
 from .systems import COMMAND_LINE, DISTANT, PACKAGE, Action, System, Systems, Way, three_systems
 
 _WAYS = (COMMAND_LINE, PACKAGE, DISTANT)
@@ -102,8 +102,12 @@ def restart(lab: Lab) -> list[Row]:
 
 def builds(lab: Lab) -> list[Row]:
     """Ten images whose builds mostly wait. Argosy also sends them to its server."""
+    return [row for builder in Builder for row in _builds_with(lab, builder)]
+
+
+def _builds_with(lab: Lab, builder: Builder) -> list[Row]:
     systems = lab.shared(three_systems)
-    project = projects.slow_images(_IMAGES)
+    project = projects.slow_images(_IMAGES, builder)
     editions = itertools.count(1)
 
     def seconds(system: System, way: Way = COMMAND_LINE) -> float:
@@ -119,7 +123,7 @@ def builds(lab: Lab) -> list[Row]:
     compose_s = median(compose_rounds)
     return [
         Row(
-            f"{_IMAGES} images that each build for {projects.BUILD_S} s: {way}",
+            f"{_IMAGES} images that each build for {projects.BUILD_S} s, {builder}: {way}",
             f"{median(own):.1f} s",
             f"Compose {compose_s:.1f} s; {systems.previous.name} {previous.result():.1f} s",
             f"{median(own) / compose_s:.2f}x",
