@@ -39,6 +39,8 @@ _SAVES_PLATFORM_SINCE = (1, 48)
 _CONTEXT = "--build-context="
 #: The start of a step in the output of the classic builder or of BuildKit.
 _STEP = re.compile(r"^(?:Step |#\d+ \[(?:\S+ +)*? *)(\d+/\d+)", re.MULTILINE)
+#: The same for the classic builder alone, without labels: ``--label`` adds steps that no Dockerfile shows.
+_CLASSIC_STEP = re.compile(r"^Step (\d+)/\d+ : (?!LABEL )\w+ ", re.MULTILINE)
 
 
 class ImageError(Exception):
@@ -127,6 +129,8 @@ def native_platform() -> str:
 
 def present(images: list[str]) -> dict[str, Present]:
     """Those of the tags that the user's engine has, by their canonical names; none if there is no engine."""
+    if not images:
+        return {}
     try:
         command = ["docker", "image", "inspect", "--", *images]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=LOOK_S, check=False)
@@ -248,7 +252,7 @@ def build(
     A separate builder keeps the image to itself without ``--load``, which the classic builder refuses.  ``loads`` says
     that the option is known to exist.  Otherwise it is only used if the image turns out to be missing.
 
-    Unless the output is shown, ``on_step`` gets the numbers of steps that have begun.
+    Unless the output is shown, ``on_step`` gets the numbers of steps that the classic builder has begun.
     """
     own_tag = f"{_OWN_REPOSITORY}:{secrets.token_hex(12)}"
     tag_options = [f"--tag={tag}" for tag in (own_tag, *tags)]
@@ -342,8 +346,8 @@ def _build(
 
 def _report_step(log: IO[str], on_step: Callable[[int], None]) -> None:
     """Report the last step in the part of a log that has not been read yet."""
-    if steps := _STEP.findall(log.read()):
-        on_step(int(steps[-1].partition("/")[0]))
+    if steps := _CLASSIC_STEP.findall(log.read()):
+        on_step(int(steps[-1]))
 
 
 def _progress_of(name: str, log: Path) -> str:

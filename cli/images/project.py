@@ -111,9 +111,9 @@ def _resolve(
     answers = dict(zip(wanted, found.images, strict=True))
     borrowed = sorted({one.image for one, got in answers.items() if names.is_borrowed(got.image)})
     session.expect(*(image_verbs.SHOW.query(names.borrowed(application, image)) for image in borrowed))
-    answers |= _ask_again(session, application, answers)
-    local = {one.image for one, got in answers.items() if "@" not in got.image or names.is_borrowed(got.image)}
-    own = _borrow(session, application, sorted(local), found.architectures, dry_run, sources) if local else {}
+    present = docker.present(_local_images(answers))
+    answers |= _ask_again(session, application, answers, present)
+    own = _borrow(session, application, _local_images(answers), present, found.architectures, dry_run, sources)
     _warn_of_own_copies({wish: answer for wish, answer in answers.items() if wish.image in own})
     answers |= {one: Resolved(own[one.image]) for one in wanted if one.image in own}
     for one, answer in answers.items():
@@ -129,6 +129,11 @@ def _resolve(
     return {one.unit: answer.image for one, answer in answers.items()}
 
 
+def _local_images(answers: Mapping[Wanted, Resolved]) -> list[str]:
+    """The images that no registry has provided, so that the client's engine may have to."""
+    return sorted({one.image for one, got in answers.items() if "@" not in got.image or names.is_borrowed(got.image)})
+
+
 def _ask_cluster(session: ClientSession, application: str, wanted: list[Wanted]) -> Resolution:
     return session.fetch(image_verbs.RESOLVE.query(application, wanted), _seconds_for(session, wanted))
 
@@ -137,7 +142,9 @@ def _seconds_for(session: ClientSession, wanted: list[Wanted]) -> float:
     return max(session.timeout, RESOLVE_S * len({wish.image for wish in wanted}))
 
 
-def _ask_again(session: ClientSession, application: str, answers: Mapping[Wanted, Resolved]) -> dict[Wanted, Resolved]:
+def _ask_again(
+    session: ClientSession, application: str, answers: Mapping[Wanted, Resolved], present: Mapping[str, docker.Present]
+) -> dict[Wanted, Resolved]:
     """New answers for the units that run the client's copy of a registry's image.
 
     The registry must have that copy too.  Otherwise it was built here, and a stranger may own its name in the registry.
@@ -147,7 +154,6 @@ def _ask_again(session: ClientSession, application: str, answers: Mapping[Wanted
         for wish, answer in answers.items()
         if wish.pull is Pull.MISSING and names.is_borrowed(answer.image) and registry_of(wish.image) != "localhost"
     ]
-    present = docker.present(sorted({wish.image for wish in stand_ins})) if stand_ins else {}
     copies = {wish: _pulled_as(wish.image, present.get(names.canonical(wish.image))) for wish in stand_ins}
     if not (doubtful := [wish for wish in stand_ins if copies[wish]]):
         return {}
@@ -185,12 +191,12 @@ def _borrow(
     session: ClientSession,
     application: str,
     images: list[str],
+    present: Mapping[str, docker.Present],
     architectures: list[str],
     dry_run: bool,
     sources: dict[str, docker.Present],
 ) -> dict[str, str]:
     """Push those images that the client's engine has, if the machines can run them; returns their new names."""
-    present = docker.present(images)
     pins = {}
     for image in images:
         own = present.get(names.canonical(image))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -46,7 +47,7 @@ def step_keys(text: str, arguments: Mapping[str, str]) -> dict[int, int]:
     """Return the number of each step by a key, which is equal if the classic builder's cache may take steps for equal.
 
     A key covers the earlier steps of its stage, but neither the base image nor copied files, whose names prove nothing.
-    A stage without steps, and an unknown Dockerfile, have a step without content.
+    A stage without steps has one without content.  So does an unknown Dockerfile, where it lasts until the end.
     """
     numbers: dict[int, int] = {}
     stages: dict[str, _Stage] = {}
@@ -63,7 +64,7 @@ def step_keys(text: str, arguments: Mapping[str, str]) -> dict[int, int]:
             stage.add(kind, words, arguments, preamble.values)
         if stage is not preamble and (kind != "FROM" or following[0].upper() == "FROM"):
             numbers.setdefault(stage.key, number)
-    return numbers or {_Stage().key: 1}
+    return numbers or {_Stage().key: sys.maxsize}
 
 
 @dataclass

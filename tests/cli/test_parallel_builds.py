@@ -187,6 +187,16 @@ def test_the_classic_builder_runs_a_common_step_once(project: Project, monkeypat
     project.build()
 
 
+@pytest.mark.parametrize(("dockerfile", "step"), [("FROM scratch\nRUN a", "3/3 : LABEL a=b"), ("", "2/2 : RUN a")])
+def test_steps_that_no_dockerfile_shows_may_be_common(
+    project: Project, monkeypatch, dockerfile: str, step: str
+) -> None:
+    monkeypatch.setenv("BUILD_OPTION", "--rm")
+    taking_turns(project, dockerfile)
+    project.add("a", f"echo 'Step {step}'; sleep 0.3", dockerfile)
+    project.build()
+
+
 def test_the_classic_builder_waits_only_for_the_common_steps(project: Project, monkeypatch) -> None:
     monkeypatch.setenv("BUILD_OPTION", "--rm")
     dockerfile = "FROM scratch\nRUN common\nARG NAME\nRUN own"

@@ -361,6 +361,16 @@ def test_the_clients_copy_stands_in_with_a_warning_until_the_registry_answers(op
     assert deployed(yard, "web:1") == f"web:1@{digest}"
 
 
+def test_the_engine_is_asked_once_for_its_copy(open_yard: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+    yard = open_yard(1)
+    yard.own = {"web:1": docker.Present("built", "linux", "amd64")}
+    first = deployed(yard, "web:1")
+    asked = []
+    monkeypatch.setattr(docker, "present", lambda tags: asked.append(tags) or yard.own)
+    assert deployed(yard, "web:1") == first
+    assert asked == [["web:1"]]
+
+
 @pytest.mark.parametrize("digests", [[], [f"web@{digest_of(b'0')}"]], ids=["classic store", "containerd store"])
 def test_an_image_that_the_client_has_built_is_not_replaced_by_a_namesake(open_yard: Open, digests: list[str]) -> None:
     yard = open_yard(1)
