@@ -115,15 +115,11 @@ class Cost:
     wait_s: float = 0.0
     requests: int = 0
     bytes: int = 0
-    client_ms: float = 0.0
-    #: of all hosts and the simulator, beyond their idle load
-    hosts_ms: float = 0.0
+    #: of the client, all hosts and the simulator, beyond their idle load
+    cpu_ms: float = 0.0
 
     def __str__(self) -> str:
-        return (
-            f"{self.wait_s:5.1f} s {self.requests:4} requests {self.bytes / 1000:6.1f} kB "
-            f"{self.client_ms:4.0f} + {self.hosts_ms:5.0f} ms"
-        )
+        return f"{self.wait_s:5.1f} s {self.requests:4} requests {self.bytes / 1000:6.1f} kB {self.cpu_ms:5.0f} ms"
 
 
 class Meter:
@@ -133,25 +129,16 @@ class Meter:
         self.costs: dict[str, Cost] = {}
         self._world = shell.world
         self._cost = Cost()
-        self._hosts_s = 0.0
         self._run = shell.run
         self._try_ask = ClientSession.try_ask
-        self._step = self._world.step
         self._world.on_step = lambda: None  # The invariants would take more time than the hosts.
         patch.setattr(clock, "SLEEP_S_MIN", 0.0)
         patch.setattr(shell, "run", self._measure)
-        patch.setattr(self._world, "step", self._timed_step)
         patch.setattr(ClientSession, "try_ask", partial(self._request))
         self._world.run(_REST_S)
-        self._hosts_s = 0.0
+        cpu_before = time.process_time()
         self._world.run(_REST_S)
-        self._idle_load = self._hosts_s / _REST_S
-
-    def _timed_step(self) -> Any:
-        began = time.process_time()
-        result = self._step()
-        self._hosts_s += time.process_time() - began
-        return result
+        self._idle_load = (time.process_time() - cpu_before) / _REST_S
 
     def _request(self, session: ClientSession, verb: str, timeout: float | None = None, /, **arguments: Any) -> Any:
         answer = self._try_ask(session, verb, timeout, **arguments)
@@ -162,13 +149,11 @@ class Meter:
 
     def _measure(self, *words: str, **more: Any) -> Result:
         cost = self._cost = Cost()
-        self._hosts_s = 0.0
         began = self._world.now
         cpu_before = time.process_time()
         result = self._run(*words, **more)
         cost.wait_s = self._world.now - began
-        cost.client_ms = 1000 * (time.process_time() - cpu_before - self._hosts_s)
-        cost.hosts_ms = 1000 * max(0.0, self._hosts_s - self._idle_load * cost.wait_s)
+        cost.cpu_ms = 1000 * max(0.0, time.process_time() - cpu_before - self._idle_load * cost.wait_s)
         line = _GENERATED.sub("ID", shlex.join(words).removesuffix(" --json"))
         self.costs.setdefault(line, cost)
         return result
@@ -255,7 +240,7 @@ def commands(_: Lab) -> list[Row]:
 def main() -> None:
     """Print all figures."""
     costs = measure()
-    print(f"With {SMALL} and {LARGE} machines: virtual time, requests, their bytes, and CPU time of client + hosts")
+    print(f"With {SMALL} and {LARGE} machines: virtual time, requests, their bytes, and CPU time")
     for line, (small, large) in costs.items():
         print(f"{line:40.40} {small} | {large}")
     for reason, names in not_run(costs).items():
