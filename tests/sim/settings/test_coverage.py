@@ -88,7 +88,8 @@ RECORDS = {
     AppRecord: (
         model.AppSettings,
         "keep starts_first",
-        "releases current deployment checkout half_restored failed_images platforms window retired sealed_out",
+        "releases current deployment checkout half_restored failed_images platforms window retired sealed_out "
+        "monitoring",
     ),
 }
 #: The same for the options of commands.
