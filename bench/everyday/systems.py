@@ -157,10 +157,14 @@ class System(ABC):
         self.run(Action.REMOVE, project)
 
     def visit(self, project: Project, path: str = "/") -> str:
-        """Send a request that nobody repeats. It starts on the server, so it never takes the long link."""
+        """Send a request that nobody repeats.
+
+        It uses the server's loopback, so it never takes the long link. The ingress would not hold one that came from
+        the server's own address, because that may be a service which calls its site while it starts.
+        """
         with closing(HTTPConnection(f"{project.name}.test")) as connection:
             with in_network(self._server.process):
-                connection.sock = socket.create_connection((self._server.address, self._port), PATIENCE_S)
+                connection.sock = socket.create_connection(("127.0.0.1", self._port), PATIENCE_S)
             return clients.post(connection, path)
 
     def await_answer(self, project: Project) -> None:

@@ -66,7 +66,9 @@ def _there_and_back(system: System, project: Project, edition: int, way: Way = C
     system.write(project, edition)
     release = _visited(system, Action.DEPLOY, project, way)
     system.write(project, 1)
-    return {"release": release, "rollback": _visited(system, Action.ROLLBACK, project, way)}
+    rollback = _visited(system, Action.ROLLBACK, project, way)
+    system.run(Action.DEPLOY, project)  # This changes nothing, but awaits the rollback's monitoring.
+    return {"release": release, "rollback": rollback}
 
 
 def chain(lab: Lab) -> list[Row]:
