@@ -33,8 +33,8 @@ _SERVICES = 5
 _COMMAND = "probe serve 80"
 #: The host, the resolver and their guards. On a server, the kernel does the work of a test machine's ``wireguard-go``.
 _ARGOSY = r"\S*python"
-#: Seconds between the start of the last container and the measurement. A new unit is watched more closely.
-_SETTLE_S = 20.0
+#: Seconds between the start of the last container and the measurement. For a minute, it is watched for a migration.
+_SETTLE_S = 70.0
 #: Each of Docker's programs collects its garbage once in this time, which is much of what it does.
 _WATCH_S = 120.0
 

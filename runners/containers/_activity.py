@@ -53,7 +53,8 @@ def measure(pid: int, writes: VolumeWrites | None = None) -> Activity:
     """Look at a container's first process and its descendants. A health check is not among those."""
     processes = [pid, *descendants(pid)]
     ticks = {process: sum(map(int, stat_fields(process)[_TICKS])) for process in processes}
-    sockets = listeners.sockets_inside(pid)
+    table = listeners.tcp_table(pid)
+    sockets = listeners.open_sockets(table)
     foreign = listeners.foreign(frozenset(socket.inode for socket in sockets), processes)
     own = [socket for socket in sockets if socket.inode not in foreign]
     served = {socket.port for socket in sockets if socket.is_listening}
@@ -76,7 +77,7 @@ def measure(pid: int, writes: VolumeWrites | None = None) -> Activity:
         databases=databases,
         client_ports={socket.inode: socket.port for socket in own if socket.inode in databases},
         peer_ports=frozenset(socket.peer_port for socket in own if socket.inode in connections),
-        closed=listeners.closed_inside(pid, _DATABASES),
+        closed=listeners.lately_closed(table, _DATABASES),
         writes=writes.take(processes) if writes is not None else {},
     )
 

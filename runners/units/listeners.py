@@ -31,6 +31,9 @@ _UNIX_LISTENER = re.compile(rb" 00010000 \w+ \w+ +\d+ (/.*)")
 #: The most ports of a container that are reported.
 _PORTS_MAX = 256
 
+#: The fields of each line of ``/proc/net/tcp`` and ``tcp6``.
+type TcpTable = list[list[str]]
+
 
 def listening(address: str, port: int) -> frozenset[str]:
     """Inodes of the sockets that accept connections to an address of this machine."""
@@ -89,10 +92,18 @@ class Socket(NamedTuple):
         return not self.peer_port
 
 
-def sockets_inside(pid: int) -> list[Socket]:
-    """Return the sockets in the network namespace of a process, except for that of Docker's resolver."""
+def tcp_table(pid: int) -> TcpTable:
+    """Read the TCP sockets in the network namespace of a process.
+
+    That takes milliseconds even if there are none, because the kernel searches the table of the whole machine.
+    """
+    return [*_rows("tcp", pid), *_rows("tcp6", pid)]
+
+
+def open_sockets(table: TcpTable) -> list[Socket]:
+    """Return the sockets that listen or are connected, except for that of Docker's resolver."""
     found = []
-    for fields in (fields for table in ("tcp", "tcp6") for fields in _rows(table, pid)):
+    for fields in table:
         address, _, port = fields[1].partition(":")
         if fields[3] in (_LISTENING, _ESTABLISHED) and _address(address) != _RESOLVER:
             peer_port, backlog = (int(field.partition(":")[2], 16) for field in (fields[2], fields[4]))
@@ -100,9 +111,9 @@ def sockets_inside(pid: int) -> list[Socket]:
     return found
 
 
-def closed_inside(pid: int, peer_ports: Collection[int]) -> frozenset[str]:
-    """Return the own ends of the connections to these ports that were closed in a process's network within a minute."""
-    rows = (fields for table in ("tcp", "tcp6") for fields in _rows(table, pid) if fields[3] == _TIME_WAIT)
+def lately_closed(table: TcpTable, peer_ports: Collection[int]) -> frozenset[str]:
+    """Return the own ends of the connections to these ports that were closed within a minute."""
+    rows = (fields for fields in table if fields[3] == _TIME_WAIT)
     return frozenset(fields[1] for fields in rows if int(fields[2].partition(":")[2], 16) in peer_ports)
 
 

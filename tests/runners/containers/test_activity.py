@@ -11,6 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from runners.containers._activity import measure
+from runners.units import listeners
 
 from ...waiting import wait_until
 
@@ -77,3 +78,10 @@ def test_a_port_on_which_connections_queue_up_does_not_accept_them() -> None:
         assert measure(pid).accepting == (port,)
         with socket.create_connection(("127.0.0.1", port)):
             wait_until("the queue to show", lambda: not measure(pid).accepting)
+
+
+def test_a_look_reads_each_of_the_kernels_slow_tables_once(mocker) -> None:
+    read = mocker.spy(listeners, "_rows")
+    with socket.create_server(("127.0.0.1", 0)) as database, starting_program(database) as (pid, _):
+        measure(pid)
+    assert [call.args[0] for call in read.call_args_list] == ["tcp", "tcp6"]
