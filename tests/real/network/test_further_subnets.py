@@ -116,25 +116,22 @@ def change_version(site: Site, number: int, source: Path | None) -> None:
     wait_until(f"h{number} has changed its version", is_back)
 
 
-def test_the_previous_release_delays_further_subnets_and_works_after_a_downgrade(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_further_subnets_work_and_are_added_after_a_downgrade(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with full_site(tmp_path, monkeypatch, ENGINE) as site:
         before = {unit: site.container(unit)[1] for unit in FIRST}
         site.ok("unit", "start", "shop-far")
         assert get(site, "shop-remote", "far").startswith("shop-far")
 
         change_version(site, 2, install_previous(tmp_path / "previous"))
-        wait_until("the further bridge is gone", lambda: "argosy-wg-br" not in site[2].ok("ip", "-brief", "link"))
+        assert get(site, "shop-remote", "far").startswith("shop-far")
         site.ok("unit", "restart", "shop-far")
         assert get(site, "shop-remote", "far").startswith("shop-far")
         assert [row["state"] for row in site.json("network", "status")] == ["ready", "ready"]
 
         late = server("late", "h1", SHOP)
         site.submit({"late.container": late})
-        site.ok("unit", "start", "--no-block", "late")
-        wait_until("the refusal", lambda: "addresses_max" in site.argosy("unit", "status", "late").stdout)
-        assert further_subnets(site) == [0, 1]
+        site.ok("unit", "start", "late")
+        assert further_subnets(site) == [1, 1]
         change_version(site, 2, None)
         assert get(site, "shop-near", site.address_of("late")).startswith("late")
         assert further_subnets(site) == [1, 1]
@@ -144,15 +141,11 @@ def test_the_previous_release_delays_further_subnets_and_works_after_a_downgrade
 def test_running_containers_return_to_a_bridge_that_was_deleted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The previous release deletes the further bridges, and forgets their ports when it starts a container."""
     with full_site(tmp_path, monkeypatch, ENGINE) as site:
         site.ok("unit", "start", "shop-far")
         before = site.container("shop-far")
-        change_version(site, 2, install_previous(tmp_path / "previous"))
-        wait_until("the further bridge is gone", lambda: "argosy-wg-br" not in site[2].ok("ip", "-brief", "link"))
-        site.ok("unit", "restart", "blog-near")
-
-        change_version(site, 2, None)
+        (bridge,) = (word for word in site[2].ok("ip", "-brief", "link").split() if word.startswith("argosy-wg-br"))
+        site[2].ok("ip", "link", "delete", bridge)
         assert get(site, "shop-remote", "far").startswith("shop-far")
         assert get(site, "shop-far", "far.internal").startswith("shop-far")
         far = site.address_of("shop-far")

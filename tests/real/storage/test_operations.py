@@ -162,8 +162,9 @@ def test_edits_arrive_in_replicated_volumes_and_roll_back_on_another_machine(sit
         return wait_until("its files", lambda: site.inside(unit, "sh", "-c", "cat /block/* /shared/*").stdout.split())
 
     write("one")
+    options = {"size": "64m", "edits": True}
     mounts = [
-        {"type": "bind", "source": f"./{kind}", "target": f"/{kind}", "x-argosy": {"storage": kind, "size": "64m"}}
+        {"type": "bind", "source": f"./{kind}", "target": f"/{kind}", "x-argosy": {"storage": kind, **options}}
         for kind in kinds
     ]
     app = {"image": images.MUSL, "pull_policy": "never", "command": "probe serve 80 up", "volumes": mounts}
