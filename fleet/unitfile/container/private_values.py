@@ -11,10 +11,12 @@ from collections.abc import Mapping
 
 import msgspec
 
+from ...version import sort_key
 from ..secrets import secret_of
 
 TARGET = "ARGOSY_ENV"
 _SUFFIX = ".private-env"
+_FIRST_VERSION = "0.12.0"
 _PLACEHOLDER = re.compile(r"\{\{" + TARGET + r"\.(\w+)\}\}")
 
 
@@ -31,6 +33,16 @@ def is_their_secret(stored_name: str) -> bool:
 def setting(secret: str) -> str:
     """Return the value of ``Secret=`` that gives a container its private values."""
     return f"{secret},type=values,target={TARGET}"
+
+
+def readable_by(version: str, text: str) -> str:
+    """Return a unit file in a form that a client of this version can parse, but that must not be run.
+
+    A client parses the live files to find their routes, also in the deployment that precedes a downgrade.
+    """
+    if sort_key(version) >= sort_key(_FIRST_VERSION):
+        return text
+    return text.replace(setting(""), f",type=env,target={TARGET}")
 
 
 def dump(values: Mapping[str, str]) -> bytes:

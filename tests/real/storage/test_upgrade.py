@@ -175,7 +175,12 @@ def test_the_previous_client_works_with_the_new_hosts(site: Site, till: Project,
         assert "nothing to change" in till.deploy()
 
 
-def test_deploying_the_unchanged_file_restarts_nothing(site: Site, till: Project) -> None:
+def test_deploying_the_unchanged_file_restarts_only_a_service_with_a_variable_once(site: Site, till: Project) -> None:
+    """Its value becomes a secret, as the changelog says."""
+    before = till.containers()
+    with _visited(till):
+        till.deploy()
+    assert {unit for unit, ids in till.containers().items() if ids != before[unit]} == {"web@1", "web@2"}
     with _undisturbed(till):
         assert "nothing to change" in till.deploy()
         assert not _critical_problems(site)

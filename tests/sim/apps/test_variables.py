@@ -20,6 +20,7 @@ from fleet.container.arguments import ContainerRun
 from fleet.images.port import Account
 from fleet.unitfile import parser
 from fleet.unitfile.dialect import marked
+from fleet.version import VERSION
 from kernel.sim import Faults, World
 from runners.sim.processes import SimHandle
 
@@ -75,6 +76,17 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
 
 
 # -- private values ---------------------------------------------------------------------------------------
+
+
+def test_a_client_of_the_previous_release_can_read_the_files_that_it_must_replace_for_a_downgrade(shop: Site) -> None:
+    def text_for(version: str) -> str:
+        return shop.shell.fleet.do("app.deployed", name="shop", client_version=version)["texts"]["shop-web.service"]
+
+    shop.write(web={"environment": PASSED})
+    shop.set_variables(STRIPE_SK=STRIPE, SMTP_LOGIN="mailer")
+    shop.deploy()
+    assert "type=values" in text_for(VERSION) and "type=values" in text_for("")
+    assert "type=values" not in text_for("0.11.0") and "MODE=as-written" in text_for("0.11.0")
 
 
 def test_the_container_gets_what_a_reader_does_not_see_and_the_plan_names_changes(shop: Site) -> None:

@@ -7,6 +7,7 @@ from fleet.apps.clones.records import CLONES
 from fleet.apps.deployed import Deployed, is_confined
 from fleet.apps.records import APPS, AppRecord
 from fleet.records import key_of
+from fleet.unitfile.container import private_values
 from fleet.version import VERSION
 from kernel.errors import Failed
 
@@ -31,6 +32,8 @@ async def show_deployed(call: Call, args: AppArguments) -> Deployed | None:
     for unit in texts if call.keeps_rights else ():
         is_restricted = is_restricted or not is_confined(args.name, unit, texts)
         await pace.spend(8 * len(texts[unit]))
+    if isinstance(args, DeployedArguments) and args.client_version:
+        texts = {unit: private_values.readable_by(args.client_version, text) for unit, text in texts.items()}
     has_checkout = record.checkout is not None or any(release.backup for release in record.releases)
     # The options of a clone's release would deploy its source.
     invocation = None if key_of(CLONES, args.name) in call.fleet.items(CLONES) else record.invocation
