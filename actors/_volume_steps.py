@@ -68,7 +68,7 @@ class Mounted(Struct, frozen=True):
     clone: str = ""
 
 
-class Step(Struct, frozen=True, tag=True):
+class Step(Struct, frozen=True, tag="Step"):
     """Begin a step, or keep waiting for it.  Answer: :class:`Progress`."""
 
     volume: str

@@ -17,7 +17,7 @@ from .storage.messages import MOUNTER, UsersOf
 PAUSE_S = 10.0
 
 
-class Quiesce(Struct, frozen=True, tag=True):
+class Quiesce(Struct, frozen=True, tag="Quiesce"):
     """Write out what units have not synced.  With ``pause``, an id, they also stay paused until :class:`Resume`."""
 
     volumes: dict[str, Stored]
@@ -25,7 +25,7 @@ class Quiesce(Struct, frozen=True, tag=True):
     seconds: float = PAUSE_S  # the limit of the pause
 
 
-class Resume(Struct, frozen=True, tag=True):
+class Resume(Struct, frozen=True, tag="Resume"):
     """End a pause.  It fails unless the pause has lasted until now."""
 
     pause: str

@@ -73,13 +73,13 @@ class NotNow(ArgosyError):
     code = "not_now"
 
 
-class TakeTicket(Struct, frozen=True, tag=True):
+class TakeTicket(Struct, frozen=True, tag="TakeTicket"):
     """Answer: a new ticket for a volume, which replaces the last one."""
 
     volume: str
 
 
-class StreamPiece(Struct, frozen=True, tag=True):
+class StreamPiece(Struct, frozen=True, tag="StreamPiece"):
     """Write the next piece of a stream; without data, read it.  ``offset`` exposes a lost or repeated request."""
 
     volume: str
@@ -88,7 +88,7 @@ class StreamPiece(Struct, frozen=True, tag=True):
     data: bytes | None = None
 
 
-class ListBackups(Struct, frozen=True, tag=True):
+class ListBackups(Struct, frozen=True, tag="ListBackups"):
     """Answer: the snapshots in a repository.
 
     Two ``restic init`` at once may leave keys that do not match.  So a request that may create the repository goes to
@@ -102,13 +102,13 @@ class ListBackups(Struct, frozen=True, tag=True):
     is_sample: bool = False
 
 
-class IdentifyRepository(Struct, frozen=True, tag=True):
+class IdentifyRepository(Struct, frozen=True, tag="IdentifyRepository"):
     """Answer: restic's id of a repository, which must exist."""
 
     repository: Repository
 
 
-class ChangeSnapshots(Struct, frozen=True, tag=True):
+class ChangeSnapshots(Struct, frozen=True, tag="ChangeSnapshots"):
     """Take and delete snapshots of a replicated volume.  Answer: :class:`Snapshots`."""
 
     volume: Stored
@@ -117,7 +117,7 @@ class ChangeSnapshots(Struct, frozen=True, tag=True):
     lists: bool = True  # otherwise the answer is empty: measuring snapshots takes long
 
 
-class Inspect(Struct, frozen=True, tag=True):
+class Inspect(Struct, frozen=True, tag="Inspect"):
     """Answer: :class:`Inspection`.  It changes nothing, so it needs no ticket."""
 
     volume: str
@@ -131,7 +131,7 @@ class Inspection(Struct, frozen=True):
     keeps: bool
 
 
-class MakeRoom(Struct, frozen=True, tag=True):
+class MakeRoom(Struct, frozen=True, tag="MakeRoom"):
     """Remove warm copies and old images until ``size`` bytes fit, or a backup's copy.  Answer: whether any went."""
 
     volume: str

@@ -20,7 +20,7 @@ Port = Annotated[int, Meta(ge=1, le=65_535)]
 CopyAction = Literal["stat", "read", "write"]
 
 
-class Execute(Struct, frozen=True, tag=True, omit_defaults=True):
+class Execute(Struct, frozen=True, tag="Execute", omit_defaults=True):
     """How a command differs from the unit's main process."""
 
     environment: Texts = ()  # NAME=VALUE
@@ -30,11 +30,11 @@ class Execute(Struct, frozen=True, tag=True, omit_defaults=True):
     is_detached: bool = False
 
 
-class Attach(Struct, frozen=True, tag=True):
+class Attach(Struct, frozen=True, tag="Attach"):
     """Start a one-off container, with the session as its standard streams; a detached one only reports its start."""
 
 
-class Copy(Struct, frozen=True, tag=True):
+class Copy(Struct, frozen=True, tag="Copy"):
     """``read`` prints a tar archive of a path, ``write`` unpacks one into a folder, ``stat`` prints a ``PathKind``."""
 
     action: CopyAction
@@ -51,7 +51,7 @@ class PathKind(Struct, frozen=True):
     is_mounted: bool  # in a volume, or in a path of the machine
 
 
-class Connect(Struct, frozen=True, tag=True):
+class Connect(Struct, frozen=True, tag="Connect"):
     """A TCP connection to a port of the container."""
 
     port: Port
@@ -75,7 +75,7 @@ class PageRequest(Struct, frozen=True):
 PageRequests = Annotated[tuple[PageRequest, ...], Meta(max_length=REQUESTS_MAX)]
 
 
-class Observe(Struct, frozen=True, tag=True):
+class Observe(Struct, frozen=True, tag="Observe"):
     """Prints an ``Observation``."""
 
     requests: PageRequests = ()

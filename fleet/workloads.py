@@ -33,7 +33,7 @@ NOT_CREATED = 125
 # -- events ---------------------------------------------------------------------------------------------
 
 
-class Event(msgspec.Struct, frozen=True, tag_field="ev"):
+class Event(msgspec.Struct, frozen=True, tag_field="ev", tag="Event"):
     """What a handle reports.  Tags and fields of :data:`ShimEvent` are the shim's JSON protocol.
 
     ``step`` names the command that an event is about, as passed to :meth:`Handle.run`.
@@ -131,14 +131,14 @@ class Hello(Event, frozen=True, tag="hello"):
     fenced: bool | None = None  # whether the unit stops with the machine's lease; None: as the handle was opened
 
 
-class Lost(Event, frozen=True):
+class Lost(Event, frozen=True, tag="Lost"):
     """The last event of a handle.  ``gone``: no process of the unit runs; otherwise its state is unknown."""
 
     error: str
     gone: bool = True
 
 
-class Pulling(Event, frozen=True):
+class Pulling(Event, frozen=True, tag="Pulling"):
     """The engine is pulling the image of a container that is being started. It is repeated as the pull advances."""
 
     image: str
@@ -149,17 +149,17 @@ class Pulling(Event, frozen=True):
     refusal: str = ""
 
 
-class Pulled(Event, frozen=True):
+class Pulled(Event, frozen=True, tag="Pulled"):
     """The image has been pulled."""
 
 
-class EngineSilent(Event, frozen=True):
+class EngineSilent(Event, frozen=True, tag="EngineSilent"):
     """The engine does not answer; the start is tried again."""
 
     error: str
 
 
-class HealthChanged(Event, frozen=True):
+class HealthChanged(Event, frozen=True, tag="HealthChanged"):
     """The engine's own health check of a container: ``healthy``, ``unhealthy`` or ``starting``."""
 
     status: str
@@ -168,14 +168,14 @@ class HealthChanged(Event, frozen=True):
     is_from_pause: bool = False
 
 
-class StartAsked(Event, frozen=True):
+class StartAsked(Event, frozen=True, tag="StartAsked"):
     """Somebody on the machine asks for a new run of the unit (``systemctl start``, ``docker restart``).
 
     The request is answered by the next start of ExecStart=, or by :meth:`Handle.decline_start`.
     """
 
 
-class StopAsked(Event, frozen=True):
+class StopAsked(Event, frozen=True, tag="StopAsked"):
     """Somebody on the machine ends the current run (``systemctl stop``)."""
 
 

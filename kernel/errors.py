@@ -14,6 +14,15 @@ class ExpectedError(Exception):
     """An error that Argosy raises on purpose and that its callers are prepared for, unlike a defect."""
 
 
+class DeliveryError(ExpectedError):
+    """A message was not accepted, or was not answered in time.
+
+    It has a stable ``code``, but is no :class:`ArgosyError`, because the receiver has not refused anything.
+    """
+
+    code: str
+
+
 class ArgosyError(ExpectedError):
     """An expected refusal or failure: ``code`` is stable, the text is for people."""
 
@@ -147,7 +156,7 @@ OUTCOMES = {
 
 def code_of(error: BaseException) -> str:
     """The code of an error; of one that has none, the name of its class."""
-    return error.code if isinstance(error, ArgosyError) else type(error).__name__
+    return error.code if isinstance(error, (ArgosyError, DeliveryError)) else type(error).__name__
 
 
 def outcome_of(error: BaseException) -> Outcome:

@@ -16,12 +16,14 @@ from pykka import ActorDeadError
 
 from ._pykka import ActorStop, Envelope
 from .dispatch import Dispatcher, Turn
-from .errors import ExpectedError
+from .errors import DeliveryError
 from .task import Asked
 
 
-class MailboxFullError(ExpectedError):
+class MailboxFullError(DeliveryError):
     """The mailbox of the addressed actor holds its limit of messages."""
+
+    code = "MailboxFullError"
 
 
 class ActorClass(Protocol):

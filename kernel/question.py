@@ -13,15 +13,17 @@ from typing import Any
 
 from ._defects import witness
 from .dispatch import Cancellable
-from .errors import ExpectedError
+from .errors import DeliveryError
 from .mailbox import Mailbox
 from .task import Asked, Resume
 
 logger = logging.getLogger("argosy.actor")
 
 
-class AskTimeout(ExpectedError):
+class AskTimeout(DeliveryError):
     """Raised when an actor does not reply to a request within the timeout that was given to ``ask``."""
+
+    code = "AskTimeout"
 
 
 class Question(Asked):

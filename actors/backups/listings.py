@@ -24,7 +24,7 @@ _CHECK_S = 0.02
 _KEPT_S = 600.0
 
 
-class FollowListing(Struct, frozen=True, tag=True):
+class FollowListing(Struct, frozen=True, tag="FollowListing"):
     """Begin a listing, or continue the one with this ``token``.  Answer: :class:`ListingPage`."""
 
     repository: Repository

@@ -47,7 +47,7 @@ class Settle:
     stored: Stored
 
 
-class Repair(Struct, frozen=True, tag=True):
+class Repair(Struct, frozen=True, tag="Repair"):
     """Ask: take this snapshot of a block volume, repair its file system, and mount it.  Answer: a report."""
 
     volume: str

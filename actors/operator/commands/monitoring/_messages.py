@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import MISSING, fields
-from typing import get_args
 
 import msgspec
 
@@ -18,8 +17,14 @@ from ....replica.messages import Status, TransferLeadership
 from ...command import Command
 
 type Message = Command | LockStatus | Status | TransferLeadership
-#: The types of those messages, by their names.
-TYPES: dict[str, type[Message]] = {kind.__name__: kind for kind in get_args(Message.__value__)}
+#: The types of those messages, by the names that operators give as ``type``.
+TYPES: dict[str, type[Message]] = {
+    "Command": Command,
+    "LockStatus": LockStatus,
+    "Status": Status,
+    "TransferLeadership": TransferLeadership,
+}
+_NAMES = {kind: name for name, kind in TYPES.items()}
 #: What stands for the value of each field in a description.
 _PLACEHOLDERS = {"verb": "TEXT", "args": "OBJECT", "group": "NAME", "to": "MACHINE"}
 #: The messages that a unit's actor gets only through the store, from the ``argosy unit`` command of that name.
@@ -36,7 +41,7 @@ def _with_fields(kind: type[Message]) -> str:
         f"{'' if field.default is MISSING else 'optional '}{field.name}: {_PLACEHOLDERS[field.name]}"
         for field in fields(kind)
     )
-    return f"{kind.__name__} ({named or 'no fields'})"
+    return f"{_NAMES[kind]} ({named or 'no fields'})"
 
 
 def read_message(path: str, body: Mapping[str, object]) -> Message:
@@ -69,4 +74,4 @@ def check_receiver(path: str, receiver: type[Actor], message: Message) -> None:
     if not receiver.takes(type(message)):
         taken = describe(kind for kind in TYPES.values() if receiver.takes(kind))
         remedy = f"it takes {taken or 'no message from the command line'}"
-        raise BadRequest(f"{path} does not handle {type(message).__name__}; {remedy}")
+        raise BadRequest(f"{path} does not handle {_NAMES[type(message)]}; {remedy}")
