@@ -25,7 +25,7 @@ from ..leader_actor import Transaction
 from . import pauses
 from .inventory import LOST
 from .losses import Losses
-from .relations import place_value
+from .place_values import place_value
 from .running_work import RunningWork
 from .view import View
 

@@ -18,7 +18,8 @@ from . import movable, replicated
 from ._eviction import Eviction, Urgency, evict
 from .decisions import Pass
 from .inventory import moves_of
-from .relations import has_lost_its_work, place_value
+from .place_values import place_value
+from .relations import has_lost_its_work
 from .view import View
 
 #: A service with this many replicas is assumed to have one that runs.

@@ -1,4 +1,16 @@
-"""Decides from a unit's dependencies whether its placement lets it start, stay up or stop."""
+"""Decides from a unit's dependencies whether it may start, may stay up, or must wait before it stops.
+
+Each decision compares *phases*, which say how far the wanted run of a unit has come (:func:`phase_of`). A *client* of
+a service is a unit that starts after it.
+
+- Units start in the order of their dependencies. Until its turn comes, a run has a *hold*, which is the reason why it
+  waits (:func:`dependency_hold`). Once it has been allowed to start, only ``BindsTo=`` can hold it again.
+- A service whose next run is held may keep the run that it has (:func:`outlasts_hold`).
+- Units stop in the opposite order. A run that is to stop or restart *lingers*, which means that it stays up, until
+  the units after it have stopped (:func:`must_linger`).
+
+``place_values.py`` writes these decisions into the unit's placement.
+"""
 
 from __future__ import annotations
 
@@ -10,21 +22,14 @@ from brain.store import Item
 from fleet.apps._predecessors import only_jobs
 from fleet.apps.data_jobs import is_backup
 from fleet.apps.records import APPS, AppRecord
-from fleet.deploy.arrivals import STEADY_S
 from fleet.records import MOVES, Desired, PlaceRecord
-from fleet.records.units import Relief
 from fleet.scheduling import dependencies, start_order
 from fleet.scheduling.dependencies import Hold, Phase
 from fleet.scheduling.start_order import Instance
-from fleet.volumes import loss, partitions
-from fleet.volumes.writes import beyond, written, written_by
+from fleet.volumes.writes import beyond, written_by
 
-from ...stored_units import dumped
 from . import sidecars
-from ._insights import insight_for
-from ._served import is_releasing, served_before
 from .inventory import moves_of
-from .new_jobs import reboot_hold
 from .view import View
 
 
@@ -50,91 +55,7 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
     return dependencies.phase(wanted, is_released, states.values())
 
 
-def place_value(
-    view: View, unit: str, machine: str, item: Item | None = None, chosen_by: str = "", relief: Relief | None = None
-) -> bytes:
-    """The value of a unit's placement on a machine; ``item`` is the stored one, which has the last two arguments."""
-    stored = PlaceRecord.load(item.value) if item is not None else None
-    if stored is not None:
-        chosen_by = stored.chosen_by
-        relief = stored.relief if stored.relief and stored.relief.source in view.placed.get(unit, ()) else None
-    wanted = view.units[unit].on(machine)
-    spec = view.specs.get(unit)
-    hold = None
-    end = view.job_end(unit)
-    is_skipped = end is not None and not end.machine
-    if view.dependencies.is_involved(unit) and not is_skipped:
-        place = stored
-        is_released = place is not None and place.releases(wanted.run_id)
-        if wanted.desired is Desired.LAUNCHED:
-            hold = _dependency_hold(view, unit, machine, is_released)
-        if item is not None and place is not None:
-            if hold is not None and not is_released and _outlasts(view, unit, machine, place, hold):
-                return replace(place, hold=hold.reason, blocked=hold.blocked).dump()
-            if must_linger(view, unit, item, machine):
-                withdraws = place.withdraws or _may_withdraw(view, unit, machine)
-                lingering = replace(place, hold=None, blocked=None, withdraws=withdraws)
-                return item.value if lingering == place else lingering.dump()
-            if is_released and hold is not None and sidecars.must_wait(view, unit, machine):
-                return item.value
-    held_since = 0.0
-    if view.departures.orders and hold is None and wanted.desired is Desired.LAUNCHED:
-        hold, held_since = reboot_hold(view, unit, machine, item)
-    writes: tuple[str, ...] = ()
-    if spec is not None and wanted.desired is Desired.LAUNCHED and not is_skipped:
-        writes = written(spec) if wanted.next is None else written_by(unit, wanted.content)
-    handover = _handover_hold(view, unit, machine, writes, item) if writes else None
-    if handover is not None:
-        hold = handover
-        writes = ()
-    known = view.placements.volumes
-    mounts = tuple([(one, known.replicated[one].name) for one in known.mounts(spec)]) if spec is not None else ()
-    has_timer = view.timers_of[unit] > 0
-    keeps_running = spec is not None and spec.keeps_running(wanted.on_partition, has_timer)
-    follows_storage = False
-    if spec is not None and spec.volumes and not has_timer:
-        keeps_running = keeps_running or partitions.keeps_local(spec, wanted.content)
-        kinds = {volume: known.kind(volume) for volume, _ in mounts}
-        follows_storage = partitions.follows_storage(spec, wanted.content, kinds)
-    record = PlaceRecord(
-        wanted.content,
-        wanted.hash,
-        wanted.desired is Desired.LAUNCHED and hold is None and not is_skipped,
-        wanted.run,
-        "keep" if keeps_running and not mounts else None,
-        hold.reason if hold is not None else None,
-        hold.blocked if hold is not None else None,
-        writes=writes,
-        is_done=end is not None and view.runs_once(unit),
-        mounts=mounts,
-        follows_storage=follows_storage,
-        awaits_stop=hold is not None and hold.awaits_stop,
-        chosen_by=chosen_by,
-        host_name=wanted.host_name,
-        held_since=held_since,
-        side=wanted.side,
-        trial=wanted.trial if relief is None or spec is None else max(spec.update.monitor, STEADY_S),
-        previous=wanted.previous if handover is None else None,
-        relief=relief,
-        served=served_before(view, unit, machine, stored),
-        is_superseded=wanted.is_superseded and is_releasing(view, spec),
-        has_loose_data=_has_loose_data(view, unit, machine, stored),
-        insight=insight_for(view, unit, machine),
-    )
-    return dumped(record)
-
-
-def _has_loose_data(view: View, unit: str, machine: str, stored: PlaceRecord | None) -> bool:
-    """Return whether a unit would have to wait for this machine. Until that reports, the stored answer holds."""
-    if stored is None or unit not in view.specs:
-        return False
-    if not stored.has_loose_data and unit not in view.placements.ties.loose_data:
-        return False
-    state = view.states(unit).get(machine)
-    return stored.has_loose_data if state is None else loss.waits_for_loose_data(view.specs[unit], state)
-
-
-def _dependency_hold(view: View, unit: str, machine: str, is_released: bool) -> Hold | None:
+def dependency_hold(view: View, unit: str, machine: str, is_released: bool) -> Hold | None:
     """Return why the wanted run of a unit may not start, or may not stay up if it has been allowed to start."""
     graph = view.dependencies.graph_of(unit)
     check = graph.may_stay if is_released else graph.may_start
@@ -146,7 +67,7 @@ def _dependency_hold(view: View, unit: str, machine: str, is_released: bool) -> 
     return hold
 
 
-def _outlasts(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hold) -> bool:
+def outlasts_hold(view: View, unit: str, machine: str, place: PlaceRecord, hold: Hold) -> bool:
     """Return whether a service that stops first keeps its working run for as long as its next run is held back."""
     if hold.needs_stop or not place.launched or place.withdraws or view.units[unit].previous is not None:
         return False
@@ -173,21 +94,6 @@ def _is_about_to_end_run(view: View, unit: str) -> bool:
         for machine, state in view.states(unit).items()
         if state.active != "deactivating"
     )
-
-
-def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...], item: Item | None) -> Hold | None:
-    """Why a unit cannot have its storage yet.  One that has it already shares it on purpose."""
-    place = PlaceRecord.load(item.value) if item is not None else None
-    if place is not None and place.launched and place.hash == view.units[unit].on(machine).hash:
-        return None
-    gained = beyond(writes, place.writes if place is not None else ())
-    other = view.handovers.predecessor(unit, machine, gained, view.specs[unit].volumes, view.alive)
-    if other is None:
-        return None
-    view.successors.add(unit)
-    state = view.states(other.unit).get(other.machine)
-    is_stopping = state is not None and state.active == "deactivating"
-    return Hold(f"{other.unit} still writes to {other.storage}", awaits_stop=is_stopping)
 
 
 def _start_hold(view: View, unit: str, machine: str) -> Hold | None:
@@ -301,7 +207,7 @@ def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:
     return sidecars.must_wait(view, unit, machine)
 
 
-def _may_withdraw(view: View, unit: str, machine: str) -> bool:
+def may_withdraw(view: View, unit: str, machine: str) -> bool:
     """Whether a unit that lingers leaves the traffic now: its sidecars wait for that, and its clients have stopped."""
     if not sidecars.is_about_to_withdraw(view, unit, machine):
         return False
