@@ -7,7 +7,7 @@ Errors without a code are faults, or belong to one module.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 
 class ExpectedError(Exception):
@@ -20,7 +20,7 @@ class DeliveryError(ExpectedError):
     It has a stable ``code``, but is no :class:`ArgosyError`, because the receiver has not refused anything.
     """
 
-    code: str
+    code: ClassVar[str]  # In a compiled subclass, mypyc drops the value unless it is declared as a ClassVar too.
 
 
 class ArgosyError(ExpectedError):

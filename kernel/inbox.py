@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Any, ClassVar, Protocol
 
 from pykka import ActorDeadError
 
@@ -23,7 +23,7 @@ from .task import Asked
 class MailboxFullError(DeliveryError):
     """The mailbox of the addressed actor holds its limit of messages."""
 
-    code = "MailboxFullError"
+    code: ClassVar[str] = "MailboxFullError"
 
 
 class ActorClass(Protocol):

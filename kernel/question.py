@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import Any, ClassVar
 
 from ._defects import witness
 from .dispatch import Cancellable
@@ -23,7 +23,7 @@ logger = logging.getLogger("argosy.actor")
 class AskTimeout(DeliveryError):
     """Raised when an actor does not reply to a request within the timeout that was given to ``ask``."""
 
-    code = "AskTimeout"
+    code: ClassVar[str] = "AskTimeout"
 
 
 class Question(Asked):
