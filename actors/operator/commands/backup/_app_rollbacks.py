@@ -58,7 +58,7 @@ from ...verbs.app import AppPlan, DataRollback, DataRollbackArguments
 from ...verbs.volume import RestoreArguments
 from ..deployment import app_releases
 from ..deployment.app_contents import read_earlier
-from ..deployment.app_releases import DataRestores
+from ..deployment.release_orders import DataRestores
 from ..volume.volume_operations import plan_operation
 from ..volume.volume_restores import draft_restore, snapshots_of
 
@@ -133,8 +133,16 @@ async def begin(call: Call, args: DataRollbackArguments) -> AppPlan:
     if not find_app(fleet, name).releases[-1].failure:
         await app_releases.cancel(call, name)  # This does nothing unless a release is being deployed.
     leaves_damage = maintenance.leaves_damage(find_app(fleet, name), args.leave)
-    restores = DataRestores(rollback.undoes, operations, (guards, writes), leaves_damage=leaves_damage)
-    return await app_releases.begin_with_data(call, name, rollback.release, restores, args.old_routes)
+    restores = DataRestores(operations, (guards, writes))
+    return await app_releases.begin_with_data(
+        call,
+        name,
+        rollback.release,
+        restores,
+        undoes=rollback.undoes,
+        leaves_damage=leaves_damage,
+        old_routes=args.old_routes,
+    )
 
 
 async def _plan_restores(call: Call, rollback: DataRollback, no_keep: bool) -> list[VolumeOperation]:

@@ -1,48 +1,54 @@
-"""Compares a release with the running application and the cluster, and refuses one that cannot be deployed."""
+"""Compares a release with the running application and the cluster, and refuses one that cannot be deployed.
+
+The result is a :class:`Draft`. A *part* is one unit file of a release, together with the units that run from it.
+:func:`draft_release` takes these stages, and the first one that objects raises the error that the user sees:
+
+1. **Baseline.** Read the application's record, its live release, and the state of its units.
+2. **Admission.** Refuse the release if another operation is in its way, or if one of its units has another owner.
+3. **Changes.** Decide which parts are created, updated, scaled, started or destroyed.
+4. **Checks.** Check the files against the stored units and the caller's rights, and prepare the claim on their routes.
+5. **Sequence.** Decide which changed parts wait for which others.
+6. **Machines.** Find the machines that could take each new file (``draft_machines.py``).
+7. **Data.** Plan what happens to the volumes (``app_data.py``), and collect the warnings.
+8. **Replacements.** Decide how new runs take over from the running services (``draft_replacements.py``).
+
+Drafting writes nothing to the store, so a plan and a deployment share it, and it can be repeated. Other commands run
+whenever a stage waits. The draft therefore carries the revision of the record that stage 1 has read, and the
+transaction that stores the release fails unless the record still has that revision.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
-from fleet.apps import _predecessors, _setup_jobs, handover, kept_parts, monitor_order, parts, path_volumes, storage
+from fleet.apps import _setup_jobs, handover, kept_parts, parts, path_volumes
 from fleet.apps.adoption import Adoption
 from fleet.apps.data_search import Search
 from fleet.apps.live_monitoring import may_leave_behind
 from fleet.apps.maintenance import services_to_stop
 from fleet.apps.monitor_order import MonitorOrder
 from fleet.apps.parts import Seen
-from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePlan, Part
-from fleet.apps.release_edits import needs_rollout
-from fleet.apps.replicas import instance_spec
+from fleet.apps.records import APPS, AppRecord, Change, Contents, MaintenancePlan
 from fleet.apps.service_names import ServiceNames, stem_of
 from fleet.cluster.limits import APPS_LIMIT
 from fleet.conflicts import Kind, Request
-from fleet.container._start_checks import names_ports, served_by
-from fleet.deploy._overlap import in_front
-from fleet.images.holders import HOLDERS, ImageHolders
-from fleet.images.usage import images_in
 from fleet.network import _hidden_addresses
 from fleet.network.records import CONFIG as NETWORK_CONFIG
 from fleet.network.records import NetworkConfig
 from fleet.records import key_of
 from fleet.records.units import Served
-from fleet.scheduling.placement import NO_ENGINE, NO_ENGINE_ANYWHERE, Placements, lasting_refusal, platform_refusal
 from fleet.troubles import _engine_settings
-from fleet.unitfile import names, parser
-from fleet.unitfile._relations import SERVES_WITHOUT
-from fleet.unitfile.host_ports import fixed_ports
-from fleet.unitfile.spec import UnitSpec
 from fleet.version import MONITORS_LIVE
-from fleet.volumes import host_paths, writes
+from fleet.volumes import host_paths
 from fleet.volumes.usage import Volumes
 from kernel.errors import Failed
 
 from ....leader.volumes import storage_ledger
-from ....pace import Pace
+from ....stored_units import StoredUnits
 from ..._changes.admission import admit
 from ..._changes.edits import CheckedFiles, parse_related, refuse_cycles, refuse_other_names
-from ..._start_order import Replacement, StartOrder, choose
+from ..._start_order import StartOrder
 from ..._state.app_records import contents, remembered_of, unit_states, with_extras
 from ..._state.app_services import names_of, recorded_names
 from ..._state.path_volumes import converted_paths
@@ -52,13 +58,31 @@ from ..._state.units import is_timer
 from ...app_rights import check_release
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ...fleet_view import view_of
 from ...troubles import shared_data, volatile_paths
-from ._left_data import left_behind
+from . import draft_machines, draft_replacements
 from .app_data import plan_data
 
-#: The search for suitable machines ends after so many, unless a later check must know them all.
-_QUALIFIED_MAX = 32
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Terms:
+    """What a draft must know besides the files. Each kind of release in ``release_orders.py`` states its own."""
+
+    #: The kinds of running operations that the release does not conflict with, such as one that it is a step of.
+    part_of: frozenset[Kind] = frozenset()
+    #: With it, the machines are searched for existing data.
+    search: Search | None = None
+    #: Where the volumes will be, if that is not where they are.
+    volumes: Volumes | None = None
+    #: The parts that are taken over from the live release, and are neither changed nor started.
+    kept: Collection[str] = ()
+    #: Whether the user has asked for a maintenance window.
+    has_window: bool = False
+    #: Whether the release stops the whole application to replace its data.
+    stops_all: bool = False
+    #: Whether the release has versions that were live before, so that their data is already prepared for them.
+    is_proven: bool = False
+    #: Whether all services start anew on copied data, as in a new clone or a restore.
+    is_copy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +98,7 @@ class Draft:
     names: ServiceNames  # of its services and of the live ones
     reservation: Reservation | None = None
     waits: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: by part that gets a new file: the ids of the machines that could take it; see ``_QUALIFIED_MAX``
+    #: by part that gets a new file: the ids of the machines that could take it; see ``draft_machines.py``
     machines: dict[str, list[str]] = field(default_factory=dict)
     data: Adoption = field(default_factory=Adoption)
     room: storage_ledger.StoredLedger | None = None
@@ -129,121 +153,168 @@ class Draft:
         return self.record.current
 
 
-def _is_deploying(record: AppRecord | None) -> bool:
-    """Whether the newest release is on its way to become live.  One that is being rolled back blocks no other."""
-    return record is not None and record.deployment is not None and not record.releases[-1].failure
+@dataclass(frozen=True, slots=True)
+class _Baseline:
+    """The application as it was when the draft began."""
+
+    name: str
+    #: It is None, and its revision is 0, if the application does not exist.
+    record: AppRecord | None
+    revision: int
+    #: The live release. It is empty if there is none.
+    old: Contents
+    #: The state of each part that the release may have to change.
+    seen: Mapping[str, Seen]
+    #: All units of the cluster. Unlike the other fields, this one follows the store.
+    stored: StoredUnits
 
 
-def _service_names(fleet: FleetMirror, name: str, old: Contents, new: Contents, search: Search | None) -> ServiceNames:
-    """Return the names of the services of both releases. Those that the client has read overrule the history."""
-    services = search.services if search is not None else {}
-    written = {stem_of(name, unit): service for service, unit in services.items()}
-    return ServiceNames(name, old.by_name() | new.by_name(), recorded_names(fleet, name) | written)
+@dataclass(frozen=True, slots=True)
+class _Work:
+    """Everything that a release does to its parts. :class:`Draft` explains ``due`` and ``setup_jobs``."""
+
+    changes: dict[str, Change]
+    window: MaintenancePlan | None
+    due: dict[str, _setup_jobs.Due]
+    setup_jobs: tuple[str, ...]
 
 
-async def draft_release(
-    call: Call,
-    name: str,
-    files: CheckedFiles,
-    new: Contents,
-    search: Search | None,
-    volumes: Volumes | None = None,
-    stops_all: bool = False,
-    part_of: frozenset[Kind] = frozenset(),
-    has_window: bool = False,
-    is_proven: bool = False,
-    is_copy: bool = False,
-    kept: Collection[str] = (),
-) -> Draft:
-    """Compare a release with the application as it is now; raises whatever prevents it.
-
-    ``part_of`` has the kinds of running operations that the release is a step of. ``is_proven`` is as in its entry.
-    ``is_copy`` tells that all services start anew on copied data, as in a new clone or a restore. ``kept`` names
-    the parts that are taken over from the live release.
-    """
+async def draft_release(call: Call, name: str, files: CheckedFiles, new: Contents, terms: Terms) -> Draft:
+    """Compare a release with the application as it is now, and raise the error that prevents it, if there is one."""
     fleet = call.fleet
-    await parse_related(call, fleet.stored_units(), [])
-    record = fleet.find(AppRecord, APPS, name)
-    known = fleet.stored_units()
-    old = contents(fleet, name, record.current if record is not None else 0)
-    left = record.releases[-1].changes if record is not None and record.releases[-1].failure else {}
-    seen = unit_states(fleet).seen(name, {*new.parts, *with_extras(fleet, name, old.parts), *left})
-    revision = fleet.items(APPS)[key_of(APPS, name)].mod if record is not None else 0
-    changes = parts.changes(new, old, seen)
-    if record is not None and _is_deploying(record) and contents(fleet, name, record.releases[-1].number) == new:
-        part_of |= {Kind.DEPLOYMENT, Kind.DATA_ROLLBACK}  # the caller only follows the release in progress
-    admit(call, Request(Kind.DEPLOYMENT, (name,), units=tuple(new.parts), part_of=part_of))
-    if record is not None and _is_deploying(record):
-        return Draft(name, record, revision, new, seen, record.releases[-1].changes, names_of(fleet, name, new.parts))
-    _refuse_taken(fleet, name, record, new, seen)
-    changes = kept_parts.without(kept, old, changes | _changes_by_hand(new, old, changes))
-    changes = dict.fromkeys(new.parts if stops_all else (), Change.START) | changes
-    needs_window = has_window and changes and (old.parts or await _is_in_maintenance(call, name, record))
-    window = MaintenancePlan() if needs_window else None
-    resting = kept_parts.at_rest(kept, old, seen)
-    changes, window, due = _with_consequences(new, old, seen, changes, window, stops_all, is_proven, resting)
-    due = _setup_jobs.find_in_copy(new, seen) if is_copy else due
-    setup_jobs = _runnable(new, due) if is_copy or not is_proven else ()
-    changes = dict.fromkeys(setup_jobs, Change.START) | changes
-    refuse_other_names(known, files)
-    replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
-    for problem in path_volumes.stale_mounts(files.services.values(), replaced):
-        raise Failed(f"{problem}; nothing was changed")
-    changing = handover.pending(new, old, seen)
-    own = {unit for file, one in seen.items() if not one.is_foreign for unit in (file, *one.runs)}
-    warnings = refuse_cycles(known, files, own) + handover.warnings(changing)
-    files.warnings.extend(warning for warning in warnings if warning not in files.warnings)
-    if call.keeps_rights:
-        await check_release(call, name, new, [unit for unit in changes if unit in new.parts])
-    claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
-    reservation = await reserve(call, claiming, own) if changes else None
-    stopping = changes.keys() if stops_all else {one.giver for one in changing}
-    stopping = {*stopping, *(window.stops if window is not None else ())}
-    waits = parts.order(new, changes, seen, stops_all or record is None or not record.current, stopping, setup_jobs)
-    given = [unit for unit in waits if changes[unit] in (Change.CREATE, Change.UPDATE) and not is_timer(unit)]
-    platforms = await platforms_of(call, (new, old), record.platforms if record is not None else {})
-    machines = await _qualified(call, {unit: new.parts[unit] for unit in given}, volumes, {name: platforms})
+    base = await _read_baseline(call, name, new)
+    record = base.record
+
+    # Admission.
+    _refuse_conflicts(call, base, new, terms.part_of)
+    if record is not None and _is_deploying(record):  # The caller only follows the release in progress.
+        in_progress = record.releases[-1].changes
+        return Draft(name, record, base.revision, new, base.seen, in_progress, names_of(fleet, name, new.parts))
+    _refuse_taken(fleet, base, new)
+
+    # Changes.
+    work = await _decide_changes(call, base, new, terms)
+
+    # Checks.
+    refuse_other_names(base.stored, files)
+    _refuse_stale_mounts(fleet, name, files, terms.search)
+    handovers = handover.pending(new, base.old, base.seen)
+    own = _own_units(base)
+    _add_warnings(files, refuse_cycles(base.stored, files, own) + handover.warnings(handovers))
+    reservation = await _check_rights_and_routes(call, name, new, work.changes, own)
+
+    # Sequence.
+    waits = _sequence(base, new, work, handovers, terms.stops_all)
+
+    # Machines.
+    with_new_file = (unit for unit in waits if work.changes[unit] in (Change.CREATE, Change.UPDATE))
+    given = {unit: new.parts[unit] for unit in with_new_file if not is_timer(unit)}
+    platforms = await platforms_of(call, (new, base.old), record.platforms if record is not None else {})
+    machines = await draft_machines.qualified(call, given, terms.volumes, {name: platforms})
+
+    # Data.
     room = await call.read(storage_ledger.read, linearizable=False)
-    data = await plan_data(call, name, new, old, search, room.ledger) if changes else Adoption()
-    data.warnings += await volatile_paths.warnings(call, new.by_name(), candidates=machines)
-    data.warnings += await shared_data.check(call, name, new, old, candidates=machines, homes=data.homes, search=search)
+    data = await plan_data(call, name, new, base.old, terms.search, room.ledger) if work.changes else Adoption()
+    await _warn_about_data(call, base, new, data, machines, terms.search)
     await _name_surprises(call, files, data)
+    service_names = _service_names(fleet, name, base.old, new, terms.search)
+    left_data = await draft_machines.left_data(call, name, given, base.seen, terms.volumes)
+
     draft = Draft(
         name=name,
         record=record,
-        revision=revision,
+        revision=base.revision,
         new=new,
-        seen=seen,
-        changes=changes,
-        names=_service_names(fleet, name, old, new, search),
+        seen=base.seen,
+        changes=work.changes,
+        names=service_names,
         reservation=reservation,
         waits=waits,
         machines=machines,
         data=data,
         room=room,
         platforms=platforms,
-        maintenance=window,
-        left_data=await _left_data(call, name, {unit: new.parts[unit] for unit in given}, seen, volumes),
-        due=due,
-        setup_jobs=setup_jobs,
-        is_proven=is_proven,
+        maintenance=work.window,
+        left_data=left_data,
+        due=work.due,
+        setup_jobs=work.setup_jobs,
+        is_proven=terms.is_proven,
     )
-    return draft if stops_all or Kind.RESTORE in part_of else await _with_replacements(call, draft, old, has_window)
+
+    # Replacements. There are none if the data is replaced, because no service runs meanwhile.
+    if terms.stops_all or Kind.RESTORE in terms.part_of:
+        return draft
+    return await _with_replacements(call, draft, base.old, terms.has_window)
 
 
-async def _with_replacements(call: Call, draft: Draft, old: Contents, has_window: bool) -> Draft:
-    """Return the draft of a release that leaves the data in place, with how it replaces the running services."""
-    order = await _start_order(call, draft.name, draft.new, draft.seen, has_window)
-    replaces = _replaced(call.fleet, draft.new, old, draft.seen, draft.waits, draft.changes, draft.is_proven)
-    may_overlap = not draft.is_proven and draft.maintenance is None
-    may_end_early = draft.is_proven and bool(replaces) and not call.fleet.lacking(MONITORS_LIVE)
-    return replace(
-        draft,
-        order=order,
-        replaces=replaces,
-        monitoring=_monitor_order(draft.new, old, draft.seen, draft.waits, order) if may_overlap else MonitorOrder(),
-        may_end_early=may_end_early and may_leave_behind(old, draft.changes, order.starts_first),
-    )
+# -- stages 1 and 2: baseline and admission ----------------------------------------------------------------------------
+
+
+async def _read_baseline(call: Call, name: str, new: Contents) -> _Baseline:
+    """Read the application from the mirrors. Nothing waits between the reads, so they describe one moment."""
+    fleet = call.fleet
+    await parse_related(call, fleet.stored_units(), [])
+    record = fleet.find(AppRecord, APPS, name)
+    stored = fleet.stored_units()
+    old = contents(fleet, name, record.current if record is not None else 0)
+    # A failed release may have left units behind that neither the live release nor the new one has.
+    left = record.releases[-1].changes if record is not None and record.releases[-1].failure else {}
+    seen = unit_states(fleet).seen(name, {*new.parts, *with_extras(fleet, name, old.parts), *left})
+    revision = fleet.items(APPS)[key_of(APPS, name)].mod if record is not None else 0
+    return _Baseline(name, record, revision, old, seen, stored)
+
+
+def _is_deploying(record: AppRecord | None) -> bool:
+    """Whether the newest release is on its way to become live.  One that is being rolled back blocks no other."""
+    return record is not None and record.deployment is not None and not record.releases[-1].failure
+
+
+def _refuse_conflicts(call: Call, base: _Baseline, new: Contents, part_of: frozenset[Kind]) -> None:
+    """Raise :class:`Conflict` if a running operation excludes the release.
+
+    A release in progress does not exclude one with the same contents, so a client that has lost its connection can
+    repeat its command. This check only saves work: the release is admitted again when it is committed.
+    """
+    name = base.name
+    record = base.record
+    if record is not None and _is_deploying(record) and contents(call.fleet, name, record.releases[-1].number) == new:
+        part_of |= {Kind.DEPLOYMENT, Kind.DATA_ROLLBACK}
+    admit(call, Request(Kind.DEPLOYMENT, (name,), units=tuple(new.parts), part_of=part_of))
+
+
+def _refuse_taken(fleet: FleetMirror, base: _Baseline, new: Contents) -> None:
+    """Raise :class:`Failed` if the cluster has no room for another application, or a unit has another owner."""
+    name = base.name
+    if base.record is None and len(fleet.items(APPS)) >= APPS_LIMIT.most:
+        raise Failed(f"apps_max: a cluster has at most {APPS_LIMIT.most} applications")
+    for unit in new.parts:
+        if base.seen[unit].is_foreign:
+            if unit in fleet.stored_units() and (owner := unit_states(fleet).owner(unit)):
+                raise Failed(f"{unit} belongs to the application {owner}; rename the service, or choose another --name")
+            raise Failed(f"{unit} exists, and does not belong to {name}; destroy it, or choose another --name")
+
+
+# -- stage 3: changes --------------------------------------------------------------------------------------------------
+
+
+async def _decide_changes(call: Call, base: _Baseline, new: Contents, terms: Terms) -> _Work:
+    """Return the changes that the files ask for, together with those that follow from them."""
+    direct = _direct_changes(base, new, terms)
+    needs_window = terms.has_window and direct and (base.old.parts or await _is_in_maintenance(call, base))
+    work = _with_consequences(base, new, terms, direct, MaintenancePlan() if needs_window else None)
+    if not terms.is_copy:
+        return work
+    # Only volumes are copied, so a service that keeps its state elsewhere has to be prepared again.
+    due = _setup_jobs.find_in_copy(new, base.seen)
+    setup_jobs = _runnable(new, due)
+    return _Work(_also_starting(setup_jobs, work.changes), work.window, due, setup_jobs)
+
+
+def _direct_changes(base: _Baseline, new: Contents, terms: Terms) -> dict[str, Change]:
+    """Return what makes the stored units match the release. One that stops everything also starts every part again."""
+    differing = parts.changes(new, base.old, base.seen)
+    wanted = kept_parts.without(terms.kept, base.old, differing | _changes_by_hand(new, base.old, differing))
+    return _also_starting(new.parts if terms.stops_all else (), wanted)
 
 
 def _changes_by_hand(new: Contents, old: Contents, changed: Collection[str]) -> dict[str, Change]:
@@ -252,88 +323,101 @@ def _changes_by_hand(new: Contents, old: Contents, changed: Collection[str]) -> 
     return {unit: Change.UPDATE for unit in differing if unit not in changed}
 
 
-def _refuse_taken(
-    fleet: FleetMirror, name: str, record: AppRecord | None, new: Contents, seen: Mapping[str, Seen]
-) -> None:
-    """Raise :class:`Failed` if the cluster has no room for another application, or a unit has another owner."""
-    if record is None and len(fleet.items(APPS)) >= APPS_LIMIT.most:
-        raise Failed(f"apps_max: a cluster has at most {APPS_LIMIT.most} applications")
-    for unit in new.parts:
-        if seen[unit].is_foreign:
-            if unit in fleet.stored_units() and (owner := unit_states(fleet).owner(unit)):
-                raise Failed(f"{unit} belongs to the application {owner}; rename the service, or choose another --name")
-            raise Failed(f"{unit} exists, and does not belong to {name}; destroy it, or choose another --name")
+async def _is_in_maintenance(call: Call, base: _Baseline) -> bool:
+    """A first release has no visitors to keep out, but it may have to end a window that has outlived a removal."""
+    known = base.record or await remembered_of(call, base.name)
+    return known is not None and known.window is not None
 
 
 def _with_consequences(
-    new: Contents,
-    old: Contents,
-    seen: Mapping[str, Seen],
-    changes: dict[str, Change],
-    window: MaintenancePlan | None,
-    stops_all: bool,
-    is_proven: bool,
-    resting: Collection[str],
-) -> tuple[dict[str, Change], MaintenancePlan | None, dict[str, _setup_jobs.Due]]:
-    """Return the changes with the jobs that run again and what a window stops, that window, and all due jobs.
+    base: _Baseline, new: Contents, terms: Terms, changes: dict[str, Change], window: MaintenancePlan | None
+) -> _Work:
+    """Add the jobs that must run again, and the services that a maintenance window stops and then starts.
 
-    A window stops the dependents of each job. They may start empty, and so make further jobs due. The
-    ``resting`` parts are left alone.
+    Each can cause the other. A job is due if a service that it has prepared starts empty. A window stops the services
+    that depend on a job, and those may start empty in turn. So both are repeated until the window stops nothing more.
     """
+    old = base.old
+    seen = base.seen
+    resting = kept_parts.at_rest(terms.kept, old, seen)
     while True:
-        stopped = changes.keys() if stops_all else window.stops if window is not None else ()
-        due = _setup_jobs.find(new, old, _setup_jobs.replaced_by(new, changes, seen, stopped), seen, is_proven)
-        due = {job: why for job, why in due.items() if job not in resting}
-        changes = dict.fromkeys(() if is_proven else _runnable(new, due), Change.START) | changes
+        stopped = changes.keys() if terms.stops_all else window.stops if window is not None else ()
+        found = _setup_jobs.find(new, old, _setup_jobs.replaced_by(new, changes, seen, stopped), seen, terms.is_proven)
+        due = {job: why for job, why in found.items() if job not in resting}
+        setup_jobs = () if terms.is_proven else _runnable(new, due)
+        changes = _also_starting(setup_jobs, changes)
         if window is None:
-            return changes, window, due
+            break
         stops = tuple(name for name in services_to_stop(new, old, changes) if name not in resting)
         if window.stops == stops:
-            return changes, window, due
+            break
         window = MaintenancePlan(stops)
-        changes = dict.fromkeys(stops, Change.START) | changes
+        changes = _also_starting(stops, changes)
+    return _Work(changes, window, due, setup_jobs)
 
 
-def _replaced(
-    fleet: FleetMirror,
-    new: Contents,
-    old: Contents,
-    seen: Mapping[str, Seen],
-    changed: Iterable[str],
-    changes: Mapping[str, Change],
-    is_proven: bool,
-) -> dict[str, Served]:
-    """Return the changed parts that take the place of a service which somebody would miss.
-
-    A version that has been live before may never have listened, unless its file says so.
-    """
-    found = {}
-    for name in changed:
-        if new.parts[name].is_job or is_timer(name) or changes[name] is Change.SCALE:
-            continue
-        runs = seen[_predecessors.predecessor(name, new, old) or name].runs
-        working = next((unit for unit, run in runs.items() if run.is_launched and run.state.is_worth_keeping), "")
-        if working and not runs[working].has_ended:
-            served = (served_by(in_front(state)) for state in fleet.states_of(working).values())
-            found[name] = next(filter(None, served), Served())
-            if is_proven and found[name].ports and not names_ports(instance_spec(name, new.parts[name].content)):
-                found[name] = Served(ports=found[name].ports, is_optional=True)
-    return found
+def _also_starting(started: Collection[str], changes: dict[str, Change]) -> dict[str, Change]:
+    """Return the changes with a start for each of these parts that has no change yet."""
+    return dict.fromkeys(started, Change.START) | changes
 
 
-async def _left_data(
-    call: Call, name: str, given: Mapping[str, Part], seen: Mapping[str, Seen], volumes: Volumes | None
-) -> list[str]:
-    if not given:
-        return []
-    async with view_of(call) as view:
-        state = view.state
+def _runnable(new: Contents, due: Mapping[str, _setup_jobs.Due]) -> tuple[str, ...]:
+    """Return the due jobs that a release runs after their services."""
+    return tuple(job for job in due if new.parts[job].is_job and not due[job].keepers)
 
-        def qualifies(spec: UnitSpec, machine: str) -> bool:
-            known = state.machines.get(machine)
-            return known is None or not lasting_refusal(spec, known, volumes or state.volumes)
 
-        return left_behind(call.fleet, name, given, seen, qualifies) if state.ties.loose_data else []
+# -- stages 4 and 5: checks and sequence -------------------------------------------------------------------------------
+
+
+def _refuse_stale_mounts(fleet: FleetMirror, name: str, files: CheckedFiles, search: Search | None) -> None:
+    """Refuse files that mount a host path which a volume has replaced."""
+    replaced = converted_paths(fleet, name).union(map(host_paths.normalized, search.paths if search else ()))
+    for problem in path_volumes.stale_mounts(files.services.values(), replaced):
+        raise Failed(f"{problem}; nothing was changed")
+
+
+def _add_warnings(files: CheckedFiles, warnings: list[str]) -> None:
+    """Add each warning only once, because a command may draft the same files several times."""
+    files.warnings.extend(warning for warning in warnings if warning not in files.warnings)
+
+
+async def _check_rights_and_routes(
+    call: Call, name: str, new: Contents, changes: Mapping[str, Change], own: set[str]
+) -> Reservation | None:
+    """Refuse what the caller may not deploy, and routes that are taken. Return the reservation of the routes."""
+    if call.keeps_rights:
+        await check_release(call, name, new, [unit for unit in changes if unit in new.parts])
+    claiming = {unit: part.content for file, part in new.parts.items() for unit in (file, *part.units)}
+    return await reserve(call, claiming, own) if changes else None
+
+
+def _own_units(base: _Baseline) -> set[str]:
+    """Return the application's units. The release supersedes their stored files, so those cannot be in its way."""
+    return {unit for file, one in base.seen.items() if not one.is_foreign for unit in (file, *one.runs)}
+
+
+def _sequence(
+    base: _Baseline, new: Contents, work: _Work, handovers: list[handover.Handover], stops_all: bool
+) -> dict[str, tuple[str, ...]]:
+    """Return, for each changed part of the release, the parts that must be up before its turn comes."""
+    stopping = set(work.changes) if stops_all else {one.giver for one in handovers}
+    stopping.update(work.window.stops if work.window is not None else ())
+    # After everything has stopped, there is no running service to protect, just as in a first release.
+    starts_afresh = stops_all or base.record is None or not base.record.current
+    return parts.order(new, work.changes, base.seen, starts_afresh, stopping, work.setup_jobs)
+
+
+# -- stages 7 and 8: data and replacements -----------------------------------------------------------------------------
+
+
+async def _warn_about_data(
+    call: Call, base: _Baseline, new: Contents, data: Adoption, machines: dict[str, list[str]], search: Search | None
+) -> None:
+    """Add the warnings about volatile host paths and about shared data. The check of shared data may also refuse."""
+    data.warnings += await volatile_paths.warnings(call, new.by_name(), candidates=machines)
+    data.warnings += await shared_data.check(
+        call, base.name, new, base.old, candidates=machines, homes=data.homes, search=search
+    )
 
 
 async def _name_surprises(call: Call, files: CheckedFiles, data: Adoption) -> None:
@@ -346,97 +430,27 @@ async def _name_surprises(call: Call, files: CheckedFiles, data: Adoption) -> No
     data.live_notes += notes
 
 
-async def _start_order(call: Call, name: str, new: Contents, seen: Mapping[str, Seen], has_window: bool) -> StartOrder:
-    """Choose the order in which each running service that the release changes is replaced."""
-    behind = _behind_routes(new)
-    replaced = {}
-    for file, part in new.parts.items():
-        if needs_rollout(file, part, seen[file]):
-            runs = {unit: run for unit, run in seen[file].runs.items() if run.is_launched}
-            is_only_instance = len(runs) == 1 and not part.is_job and all(one.state.may_listen for one in runs.values())
-            replaced[file] = Replacement(list(runs), part.content, is_only_instance and file in behind)
-    return await choose(call, name, replaced, has_window)
+def _service_names(fleet: FleetMirror, name: str, old: Contents, new: Contents, search: Search | None) -> ServiceNames:
+    """Return the names of the services of both releases. Those that the client has read overrule the history."""
+    services = search.services if search is not None else {}
+    written = {stem_of(name, unit): service for service, unit in services.items()}
+    return ServiceNames(name, old.by_name() | new.by_name(), recorded_names(fleet, name) | written)
 
 
-def _monitor_order(
-    new: Contents, old: Contents, seen: Mapping[str, Seen], waits: Mapping[str, tuple[str, ...]], order: StartOrder
-) -> MonitorOrder:
-    """Choose the running services that are updated while their dependencies are still being monitored."""
-    rolling = {name: firsts for name, firsts in waits.items() if needs_rollout(name, new.parts[name], seen[name])}
-    if not any(first in rolling for firsts in rolling.values() for first in firsts):
-        return MonitorOrder()
-    return monitor_order.choose(new, old, rolling, order.starts_first, _behind_routes(new))
-
-
-def _behind_routes(new: Contents) -> set[str]:
-    """Return the parts that the services with routes depend on, directly or not."""
-    found: set[str] = set()
-    queue = [file for file, part in new.parts.items() if "\nRoute=" in part.content]
-    while queue:
-        client = queue.pop()
-        part = new.parts[client]
-        dispensable = instance_spec(client, part.content).related.get(SERVES_WITHOUT, ()) if part.after else ()
-        added = set(part.after).difference(found, dispensable)
-        found |= added
-        queue += added
-    return found
-
-
-async def _is_in_maintenance(call: Call, name: str, record: AppRecord | None) -> bool:
-    """A first release has no visitors to keep out, but it may have to end a window that has outlived a removal."""
-    known = record or await remembered_of(call, name)
-    return known is not None and known.window is not None
-
-
-async def likely_machines(call: Call, draft: Draft, name: str, volumes: Volumes) -> list[str]:
-    """Return the machines that will run a part, whether it changes or not.  Without one, the release will say why."""
-    part = draft.new.parts[name]
-    try:
-        qualified = (await _qualified(call, {name: part}, volumes, {draft.name: draft.platforms}))[name]
-    except Failed:
-        return []
-    placed = {machine for unit in part.units for machine in call.fleet.machines_of(unit)}
-    staying = filter(call.fleet.is_alive, placed) if len(qualified) == _QUALIFIED_MAX else placed & set(qualified)
-    records = (call.fleet.find(ImageHolders, HOLDERS, image) for image in images_in(part.content))
-    holders = {machine for record in records if record is not None for machine in record.machines}
-    return sorted(staying) or sorted(qualified, key=lambda machine: machine not in holders)[:1]
-
-
-async def _qualified(
-    call: Call, given: Mapping[str, Part], volumes: Volumes | None, platforms: dict[str, dict[str, tuple[str, ...]]]
-) -> dict[str, list[str]]:
-    """The machines that could take a unit of each part; raises :class:`Failed` if one has none, whatever else runs."""
-    if not given:
-        return {}
-    async with view_of(call) as view:
-        snapshot = Placements(view.state.machines, volumes=volumes or view.state.volumes, image_platforms=platforms)
-        return await _qualified_among(snapshot, given, Pace(call.actor))
-
-
-async def _qualified_among(snapshot: Placements, given: Mapping[str, Part], pace: Pace) -> dict[str, list[str]]:
-    found: dict[str, list[str]] = {}
-    for name, part in given.items():
-        spec = parser.load_shared(part.units[0] if part.units else name.replace("@.", "@1."), part.content)
-        has_data = spec.volumes or spec.with_volumes or writes.written_by(spec.name.full, part.content)
-        needs_all = bool(has_data or fixed_ports(spec) or not part.units)
-        refusals = {}
-        found[name] = []
-        for machine, candidate in snapshot.machines.items():
-            why = lasting_refusal(spec, candidate, snapshot.volumes) or platform_refusal(spec, candidate, snapshot)
-            refusals[machine] = why
-            if not why:
-                found[name].append(machine)
-            if len(found[name]) == _QUALIFIED_MAX and not needs_all:
-                break
-        if refusals and not found[name] and (part.units or not names.parse(name).is_template):
-            reasons = sorted(set(refusals.values()))
-            why = NO_ENGINE_ANYWHERE if reasons == [NO_ENGINE] else "; ".join(reasons[:3])
-            why = "; ".join(filter(None, (why, storage.split_remedy(spec, snapshot.volumes))))
-            raise Failed(f"{name}: no machine can take it: {why}; nothing was changed")
-        await pace.spend(len(part.content) + 20 * len(refusals))
-    return found
-
-
-def _runnable(new: Contents, due: Mapping[str, _setup_jobs.Due]) -> tuple[str, ...]:
-    """Return the due jobs that a release runs after their services."""
-    return tuple(job for job in due if new.parts[job].is_job and not due[job].keepers)
+async def _with_replacements(call: Call, draft: Draft, old: Contents, has_window: bool) -> Draft:
+    """Return the draft of a release that leaves the data in place, with how it replaces the running services."""
+    new = draft.new
+    seen = draft.seen
+    order = await draft_replacements.start_order(call, draft.name, new, seen, has_window)
+    replaces = draft_replacements.replaced(call.fleet, new, old, seen, draft.waits, draft.changes, draft.is_proven)
+    may_overlap = not draft.is_proven and draft.maintenance is None
+    monitoring = draft_replacements.monitoring(new, old, seen, draft.waits, order) if may_overlap else MonitorOrder()
+    # Files that were live before need not prove themselves before the command returns.
+    may_end_early = draft.is_proven and bool(replaces) and not call.fleet.lacking(MONITORS_LIVE)
+    return replace(
+        draft,
+        order=order,
+        replaces=replaces,
+        monitoring=monitoring,
+        may_end_early=may_end_early and may_leave_behind(old, draft.changes, order.starts_first),
+    )

@@ -23,7 +23,7 @@ from ...verbs.app_rehearsal import deployment_of
 from ...verbs.settings import Risk
 from ..app.app_updates import changed_by_hand, running_replicas
 from ..deployment.app_contents import read_deployed
-from ..deployment.app_drafts import draft_release
+from ..deployment.app_drafts import Terms, draft_release
 from ..deployment.app_ports import refuse_collisions
 from .planner import Planner
 
@@ -80,7 +80,7 @@ async def plan_routes(planner: Planner, name: str, current: Routes, wanted: Rout
     args = replace(deployment_of(name, candidate), dropped_choices=dropped, based_on=record.current)
 
     files, new = await read_deployed(call, args, is_plan=True)
-    draft = await draft_release(call, name, files, new, None)
+    draft = await draft_release(call, name, files, new, Terms())
     if not enables_ingress:
         await refuse_collisions(call, draft)
     for unit in (unit for unit, change in draft.changes.items() if change is Change.DESTROY):

@@ -44,7 +44,7 @@ from ...call import Call
 from ...fleet_view import view_of
 from ...verbs.volume import OperationArguments, OperationRow, ReplicateArguments
 from ..deployment import app_contents, app_releases
-from ..deployment.app_releases import DataRestores
+from ..deployment.release_orders import DataRestores
 from . import volume_operations
 
 
@@ -122,8 +122,8 @@ async def convert(call: Call, args: ReplicateArguments) -> OperationRow:
     ]
     guards = [commands.modified_at(LAST_VOLUME_OPERATION, revision), is_still_live]
     conversion = _describe_conversion(application, volume, machine, specs)
-    data = DataRestores(undoes=0, operations=[operation], transaction=(guards, writes), conversion=conversion)
-    await app_releases.begin_converted(call, application, files, new, data)
+    data = DataRestores([operation], (guards, writes))
+    await app_releases.begin_converted(call, application, files, new, data, conversion)
     row = await volume_operations.show(call, OperationArguments(operation.id))
     return replace(row, warnings=row.warnings + choices.warnings_of(operation.creates, volume, users[volume]))
 
