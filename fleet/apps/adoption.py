@@ -1,14 +1,31 @@
 """Decides what a release does with data that the machines have already.  Pure.
 
 External volumes and absolute paths are used where they are.  The volumes of a Compose project are copied on their
-machine, so that Compose can be started again.  Only storage that the live release lacks is looked for.  See
-docs/decisions/volumes.md#composes-volumes-are-copied.
+machine, so that Compose can be started again.  Only storage that the live release lacks is looked for.
+
+Units that share storage form a group, which gets all of its data from one machine, its *home*. The cases are:
+
+=====================================================  ================================================================
+Among the machines that may run the group              Home
+=====================================================  ================================================================
+One has all of the data, or several have the same.     That machine, or one of them.
+The data differs, or is spread over several.           None. The release is refused: the newest or largest data is not
+                                                       always the right one.
+None has any, but some is expected.                    The first of them that ``--adopt-from`` names. Without one, the
+                                                       scheduler chooses.
+None has any, and none is expected.                    The scheduler chooses.
+=====================================================  ================================================================
+
+:class:`_Fate` lists what then happens to the data that was found, on the home and elsewhere.
+
+See docs/decisions/volumes.md#composes-volumes-are-copied.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import NamedTuple
 
 from kernel.findings import Finding, Findings, Question, User
@@ -97,6 +114,37 @@ class _Candidate(NamedTuple):
     def includes(self, source: str) -> bool:
         """Return whether a container's mount has this data, or a part of a directory that is copied."""
         return source == self.source or (self.is_directory and source.startswith(f"{self.source}/"))
+
+
+class _Fate(Enum):
+    """This says what happens to a candidate once its group has a home, or has none. The first case that fits applies.
+
+    Data that stays behind stops the release, unless something shows that the service is meant to start without it.
+    """
+
+    #: It is on the home, so it is used in place or copied.
+    TAKEN = auto()
+
+    # In these cases the service misses nothing, so the operator is not told.
+    EMPTY = auto()
+    #: The home has the very same data, as when two machines share an engine or a file system.
+    ALSO_AT_HOME = auto()
+    #: Its machine could have been the home. Different data passes :meth:`Adopter._choose` only at a path that every
+    #: machine has and that is only read, such as that of certificates.
+    ONE_PER_MACHINE = auto()
+
+    # In these cases its machine cannot be the home. It stays behind with a warning.
+    #: The home has data of its own for this mount, so the service does not start empty.
+    HOME_HAS_DATA = auto()
+    #: The operator has said with ``--adopt-from`` whose data counts.
+    NOT_CHOSEN = auto()
+    #: The cluster has this volume already, and the service gets that.
+    VOLUME_EXISTS = auto()
+    #: A unit is pinned to a machine, and a path means the one on that machine. A pin says nothing about a volume.
+    PATH_OF_PINNED_UNIT = auto()
+
+    #: The service would start empty although its data exists, and nobody has asked for that. The release is refused.
+    STRANDED = auto()
 
 
 def new_uses(specs: Sequence[UnitSpec], live: Sequence[UnitSpec]) -> list[Use]:
@@ -411,42 +459,84 @@ class Adopter:
     # -- one group of units -----------------------------------------------------------------------
 
     def _settle(self, group: list[UnitSpec], wanted: list[Use], candidates: list[_Candidate]) -> None:
+        """Choose the home of a group, give it the data that is there, and account for all other data."""
         volumes = self._state.volumes
-        refused = len(self._result.refusals)
-        is_chosen = bool(self._search.machines) or any(spec.machine_id for spec in group)
-        is_bound = any(volumes.copies(volume) for spec in group for volume in spec.volumes)
         obstacles = {machine: self._obstacle(group, machine) for machine in sorted({one.machine for one in candidates})}
-        machine = self._choose([one for one in candidates if not obstacles[one.machine]])
-        if len(self._result.refusals) > refused:
-            return
-        expects_data = candidates or not all(map(self._is_own, wanted))
-        expects_data = expects_data or any(host_paths.path_of(use.source) for use in wanted)
-        if expects_data and not machine:
-            machine = next((one for one in self._search.machines if not self._obstacle(group, one)), "")
-        taken = {one.use.source: one for one in candidates if one.machine == machine}
+        reachable = [one for one in candidates if not obstacles[one.machine]]
+        expects_data = self._expects_data(wanted, candidates)
+        if reachable:
+            home = self._choose(reachable)
+            if not home:
+                self._refuse_ambiguous(reachable)
+                return
+        elif expects_data:
+            home = next((machine for machine in self._search.machines if not self._obstacle(group, machine)), "")
+        else:
+            home = ""
+
+        taken = {one.use.source: one for one in candidates if one.machine == home}
         for one in candidates:
-            other = taken.get(one.use.source)
-            if one.machine == machine:
-                self._check_users(one)
-            elif not one.finding.is_empty and (other is None or other.finding.identity != one.finding.identity):
-                has_data = other is not None and not other.finding.is_empty
-                is_meant = has_data or bool(self._search.machines or volumes.copies(one.use.source))
-                self._leave(one, obstacles[one.machine], is_meant or (is_chosen and one.use.is_path))
+            obstacle = obstacles[one.machine]
+            self._report(one, self._fate_of(one, group, taken.get(one.use.source), obstacle), obstacle)
         for one in taken.values():
             self._take(one)
         for use in wanted:
             if use.source not in taken and not volumes.copies(use.source):
-                self._miss(use, machine)
-        if self._survey.silent and expects_data and not is_chosen and not is_bound:
+                self._miss(use, home)
+
+        # A silent machine matters only if its answer could change the home. Otherwise one lost machine would stop
+        # every new application.
+        if self._survey.silent and expects_data and not self._is_home_given(group):
             self._result.refusals.append(
                 f"{_listed(self._survey.silent)} did not answer, and may have data for {wanted[0].unit}; try again "
                 "when it is back, or choose the machine to take the data from with --adopt-from"
             )
-        if machine:
+        if home:
             new = (volume for spec in group for volume in spec.volumes if not volumes.copies(volume))
-            self._result.homes |= dict.fromkeys(new, machine)
+            self._result.homes |= dict.fromkeys(new, home)
+
+    def _expects_data(self, wanted: list[Use], candidates: list[_Candidate]) -> bool:
+        """Return whether there is a sign of existing data. A new volume of the application's own is none."""
+        mounts_outside_storage = not all(map(self._is_own, wanted))
+        replaces_host_path = any(host_paths.path_of(use.source) for use in wanted)
+        return bool(candidates) or mounts_outside_storage or replaces_host_path
+
+    def _is_home_given(self, group: list[UnitSpec]) -> bool:
+        """Return whether ``--adopt-from``, a pin or a volume that exists already says where a group belongs."""
+        has_volume = any(self._state.volumes.copies(volume) for spec in group for volume in spec.volumes)
+        return bool(self._search.machines) or _is_pinned(group) or has_volume
+
+    def _fate_of(self, data: _Candidate, group: list[UnitSpec], at_home: _Candidate | None, obstacle: str) -> _Fate:
+        """``at_home`` is what the same mount gets on the home. ``obstacle`` keeps the group off the data's machine."""
+        cases = {
+            _Fate.TAKEN: at_home is not None and at_home.machine == data.machine,
+            _Fate.EMPTY: data.finding.is_empty,
+            _Fate.ALSO_AT_HOME: at_home is not None and at_home.finding.identity == data.finding.identity,
+            _Fate.ONE_PER_MACHINE: not obstacle,
+            _Fate.HOME_HAS_DATA: at_home is not None and not at_home.finding.is_empty,
+            _Fate.NOT_CHOSEN: bool(self._search.machines),
+            _Fate.VOLUME_EXISTS: bool(self._state.volumes.copies(data.use.source)),
+            _Fate.PATH_OF_PINNED_UNIT: data.use.is_path and _is_pinned(group),
+        }
+        return next((fate for fate, fits in cases.items() if fits), _Fate.STRANDED)
+
+    def _report(self, data: _Candidate, fate: _Fate, obstacle: str) -> None:
+        """Add the warning or the refusal that a fate calls for."""
+        left_behind = f"{data.use.unit} does not get {self._where(data)}: {obstacle}"
+        match fate:
+            case _Fate.TAKEN:
+                self._check_users(data)
+            case _Fate.EMPTY | _Fate.ALSO_AT_HOME | _Fate.ONE_PER_MACHINE:
+                pass
+            case _Fate.HOME_HAS_DATA | _Fate.NOT_CHOSEN | _Fate.VOLUME_EXISTS | _Fate.PATH_OF_PINNED_UNIT:
+                self._result.warnings.append(left_behind)
+            case _Fate.STRANDED:
+                self._result.refusals.append(
+                    f"{left_behind}. Let it run there, or confirm another machine with --adopt-from"
+                )
 
     def _obstacle(self, group: list[UnitSpec], machine: str) -> str:
+        """Return why a machine cannot be the home of a group, or an empty string if it can."""
         if self._search.machines and machine not in self._search.machines:
             return "--adopt-from names another machine"
         refusals = (lasting_refusal(spec, self._state.machines[machine], self._state.volumes) for spec in group)
@@ -455,9 +545,8 @@ class Adopter:
     def _choose(self, candidates: list[_Candidate]) -> str:
         """The machine that has all of the data; empty if there is none, or no single one."""
         by_source: dict[str, list[_Candidate]] = {}
-        for one in candidates:
-            if not one.finding.is_empty or one.use.source in self._search.required:
-                by_source.setdefault(one.use.source, []).append(one)
+        for one in filter(self._is_needed, candidates):
+            by_source.setdefault(one.use.source, []).append(one)
         machines = {one.machine for one in candidates}
         for found in by_source.values():
             filled = [one for one in found if not one.finding.is_empty]
@@ -466,14 +555,20 @@ class Adopter:
             is_common = len(holders) == len(self._survey.answers) and all(one.use.only_reads_path for one in found)
             is_ambiguous = len({one.finding.identity for one in filled}) > 1 and not is_common
             machines &= set() if is_ambiguous else holders
-        if candidates and not machines:
-            places = sorted({self._where(one) for found in by_source.values() for one in found})
-            self._result.refusals.append(
-                f"{candidates[0].use.unit} could get its data from several machines: {_listed(places)}; "
-                "choose one with --adopt-from MACHINE"
-            )
+        # Among equals, prefer a machine that is not being drained, and then the home of another group.
         used = set(self._result.homes.values())
         return min(machines, key=lambda one: (self._state.machines[one].draining, one not in used, one), default="")
+
+    def _is_needed(self, data: _Candidate) -> bool:
+        """Return whether a candidate restricts the choice of the home. An external volume must exist, even if empty."""
+        return not data.finding.is_empty or data.use.source in self._search.required
+
+    def _refuse_ambiguous(self, candidates: list[_Candidate]) -> None:
+        places = sorted({self._where(one) for one in candidates if self._is_needed(one)})
+        self._result.refusals.append(
+            f"{candidates[0].use.unit} could get its data from several machines: {_listed(places)}; "
+            "choose one with --adopt-from MACHINE"
+        )
 
     def _take(self, one: _Candidate) -> None:
         result = self._result
@@ -519,13 +614,6 @@ class Adopter:
     def _copies_of(self, data: _Candidate) -> list[str]:
         return earlier_copies.of_source(data.source, data.machine, data.finding, data.project, self._state.volumes)
 
-    def _leave(self, one: _Candidate, obstacle: str, is_meant: bool) -> None:
-        text = f"{one.use.unit} does not get {self._where(one)}: {obstacle}"
-        if obstacle and is_meant:
-            self._result.warnings.append(text)
-        elif obstacle:
-            self._result.refusals.append(f"{text}. Let it run there, or confirm another machine with --adopt-from")
-
     def _miss(self, use: Use, machine: str) -> None:
         if path := host_paths.path_of(use.source):
             self._result.warnings.append(f"no data was found in {path}, so the volume {use.source} starts empty")
@@ -568,6 +656,10 @@ class Adopter:
 
     def _name(self, machine: str) -> str:
         return self._state.machines[machine].name
+
+
+def _is_pinned(group: list[UnitSpec]) -> bool:
+    return any(spec.machine_id for spec in group)
 
 
 def _best(candidates: list[_Candidate]) -> list[_Candidate]:
