@@ -192,13 +192,14 @@ def _pages(index: UnitIndex) -> object:
 
 def _of_scheduler(scheduler: Scheduler, kept: View) -> Iterator[Comparison]:
     def contents(view: View) -> object:
-        return view.units, view.placed, view.holders, view.missing, view.lost, _placements(view.placements)
+        places = view.places
+        return view.units, places.placed, places.holders, view.missing, view.machines.lost, _placements(view.placements)
 
     if not scheduler._writing and not scheduler._is_reading:
         kept.begin(kept.now)  # Each pass begins like this, by applying the changes since the last one.
         anew = View(scheduler.items, spec_of, kept.now)
         yield "view", contents(kept), contents(anew)
-        yield "host names", kept.foreign_host_names, anew.foreign_host_names
+        yield "host names", kept.reports.foreign_host_names, anew.reports.foreign_host_names
         yield from _of_spreads(kept.placements)
 
 

@@ -46,7 +46,7 @@ def follow_moves(turn: Pass) -> None:
 
 def _next_sequel(view: View, unit: str, move: Move) -> Sequel:
     wanted = view.units[unit]
-    if wanted.desired is Desired.INACTIVE or not view.is_known(move.home):
+    if wanted.desired is Desired.INACTIVE or not view.machines.is_known(move.home):
         return Sequel.NONE
     found = describe_arrival(view, unit)
     if found.condition is Condition.HEALTHY:
@@ -70,12 +70,12 @@ def describe_arrival(view: View, unit: str) -> Arrival:
     """Describe how a service is doing that has left its machine, or its relief."""
     spec = view.specs[unit]
     limit_s = spec.update.deadline
-    machine = view.machine_of_relief(unit) or min(view.placed.get(unit, ()), default="")
+    machine = view.machine_of_relief(unit) or min(view.places.placed.get(unit, ()), default="")
     if view.job_end(unit) is not None:
         return Arrival(unit, machine, Condition.HEALTHY, "it has completed", limit_s)
-    item = view.places.get((machine, unit)) if machine in view.alive else None
+    item = view.places.get((machine, unit)) if machine in view.machines.alive else None
     if item is None:
-        if machine in view.lost and not _has_refuge(view, spec):
+        if machine in view.machines.lost and not _has_refuge(view, spec):
             return Arrival(
                 unit, "", Condition.BROKEN, "its machine is lost, and no other takes it", limit_s, is_hopeless=True
             )
@@ -167,9 +167,15 @@ def arrivals_from(view: View, machine: str, since: float) -> list[Arrival]:
 
     A service that was stopped before ``since``, and has found no machine, is not moving.
     """
-    units = {unit for unit in view.by_machine.get(machine, ()) if view.machine_of_relief(unit) not in ("", machine)}
+    units = {
+        unit for unit in view.places.by_machine.get(machine, ()) if view.machine_of_relief(unit) not in ("", machine)
+    }
     for unit, move in view.placements.ties.open_moves.items():
-        if move.home == machine and move.sequel is not Sequel.DATA and (move.time >= since or view.placed.get(unit)):
+        if (
+            move.home == machine
+            and move.sequel is not Sequel.DATA
+            and (move.time >= since or view.places.placed.get(unit))
+        ):
             units.add(unit)
     arrivals = (describe_arrival(view, unit) for unit in sorted(units) if unit in view.specs)
     return [arrival._replace(is_relief=(machine, arrival.unit) in view.places) for arrival in arrivals]

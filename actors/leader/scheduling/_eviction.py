@@ -188,7 +188,9 @@ def _guard(turn: Pass, request: Eviction, leaving: list[UnitSpec]) -> Stay | Non
 def _with_companions(view: View, request: Eviction, leaving: list[UnitSpec]) -> list[UnitSpec]:
     """Add the units that share movable volumes with these, and those that run beside any of them."""
     units = {spec.name.full for spec in leaving}
-    units.update(user for spec in leaving for name in spec.movable_volumes for user in view.volume_users.get(name, ()))
+    units.update(
+        user for spec in leaving for name in spec.movable_volumes for user in view.volume_users.by_volume.get(name, ())
+    )
     units |= view.dependencies.followers(units)
     return [view.specs[unit] for unit in sorted(units) if (request.machine, unit) in view.places]
 

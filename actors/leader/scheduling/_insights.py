@@ -66,12 +66,12 @@ def _needs_insight(view: View, spec: UnitSpec, state: StateRecord) -> bool:
 def _is_new(view: View, spec: UnitSpec, state: StateRecord) -> bool:
     """Return whether the newest release has started a run. A worker may begin to use its data after that is live."""
     unit = spec.name.full
-    stored = (view.places.get((machine, unit)) for machine in view.placed.get(unit, ()))
+    stored = (view.places.get((machine, unit)) for machine in view.places.placed.get(unit, ()))
     places = (PlaceRecord.load(item.value) for item in stored if item is not None)
     if any(place.insight is not None and place.insight.is_new and place.run_id == state.run_id for place in places):
         return True
     item = view.kept(APPS, spec.application)
-    if item is None or view.timers_of[unit] > 0:
+    if item is None or view.timers.counts[unit] > 0:
         return False
     record = AppRecord.load(item.value)
     release = record.releases[-1]
@@ -115,9 +115,9 @@ def _combined(reports: list[DataChanges]) -> DataChanges | None:
 
 
 def _has_insight(view: View, unit: str) -> bool:
-    if unit in view.globals:
+    if unit in view.kinds.globals:
         return False
-    stored = (view.places.get((machine, unit)) for machine in view.placed.get(unit, ()))
+    stored = (view.places.get((machine, unit)) for machine in view.places.placed.get(unit, ()))
     return any(item is None or b'"insight":' in item.value for item in stored)  # The index lags until the next pass.
 
 

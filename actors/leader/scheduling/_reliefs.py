@@ -81,10 +81,10 @@ def _follow(turn: Pass, unit: str, target: str) -> None:
     place = PlaceRecord.load(view.places[target, unit].value)
     relief = place.relief
     assert relief is not None
-    if target not in view.alive:
-        if relief.source in view.alive:  # Otherwise, the failover replaces both.
+    if target not in view.machines.alive:
+        if relief.source in view.machines.alive:  # Otherwise, the failover replaces both.
             turn.delete_place(unit, target)
-    elif relief.source not in view.alive:
+    elif relief.source not in view.machines.alive:
         turn.delete_place(unit, relief.source, *view.moved(unit, relief.source, target, LOST, "machine-lost"))
     elif not _is_wanted(view, unit, place, relief):
         turn.remove(unit, target)

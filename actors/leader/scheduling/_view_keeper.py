@@ -177,6 +177,6 @@ class ViewKeeper(LeaderActor):
         if self._view is None or self._is_reading:
             return None
         view = self._view
-        self._tests = {key: test for key, test in self._tests.items() if key.machine in view.draining}
+        self._tests = {key: test for key, test in self._tests.items() if key.machine in view.machines.draining}
         test = self._tests.setdefault(message, SecondTest())
         return test.follow(arrivals_from(view, message.machine, message.since), self.now())

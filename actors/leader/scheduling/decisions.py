@@ -136,7 +136,7 @@ class Pass:
 
     def awaited_volume(self, unit: str) -> str:
         """Why a unit's file cannot be given to a machine before a volume is created; empty if it can."""
-        users = self.view.volume_users
+        users = self.view.volume_users.by_volume
         return next((why for volume, why in self.uncreated.items() if unit in users.get(volume, ())), "")
 
     def leave(self, unit: str, machine: str, why: str, reason: Reason, if_unclaimed: bool = False) -> None:
@@ -167,7 +167,7 @@ class Pass:
         ties = view.placements.ties
         former = ties.home_after(Sequel.RETURN, [user.name.full for user in (spec, *view.placements.in_pod(spec))])
         sequel = Sequel.NONE
-        may_return = machine in view.draining or (reason in ("preempted", "replaced") and place.has_loose_data)
+        may_return = machine in view.machines.draining or (reason in ("preempted", "replaced") and place.has_loose_data)
         if ties.data_home(unit) == machine and may_return:
             sequel = Sequel.DATA
         elif former and former != machine:
@@ -220,7 +220,7 @@ class Pass:
         conditions = [
             commands.absent(key),
             view.stored.guard(unit),
-            commands.created_at(key_of(ALIVE, machine), view.alive[machine].create),
+            commands.created_at(key_of(ALIVE, machine), view.machines.alive[machine].create),
             *view.data_guards(unit, machine),
             *view.kind_guards(unit),
         ]
@@ -234,7 +234,7 @@ class Pass:
             changes += [commands.delete(old), *view.moved(unit, lost, machine, LOST, "machine-lost")]
         if instead_of:
             changes += pauses.begin_after_loss(view, unit, instead_of[0])
-        is_independent = unit not in view.followers and not view.dependencies.is_involved(unit)
+        is_independent = unit not in view.kinds.followers and not view.dependencies.is_involved(unit)
         self.steps.add(conditions, changes, is_independent)
         view.assume(unit, machine)
         self.placed += 1

@@ -29,7 +29,7 @@ class Forecasts:
 
     def urgent_machines(self, view: View) -> list[str]:
         """Return the machines whose units may be waiting for an image on another."""
-        drained = sorted(machine for machine in view.draining if holds_drain(view, machine))
+        drained = sorted(machine for machine in view.machines.draining if holds_drain(view, machine))
         sources = sorted({move.source for move in self.planned.values()})
         return drained + sources + sorted(self.failing_pulls)[:_FAILING_PULLS_MAX]
 

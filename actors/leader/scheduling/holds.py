@@ -76,10 +76,10 @@ def _handover_hold(view: View, unit: str, machine: str, writes: tuple[str, ...],
     if place is not None and place.launched and place.hash == view.units[unit].on(machine).hash:
         return None
     gained = beyond(writes, place.writes if place is not None else ())
-    other = view.handovers.predecessor(unit, machine, gained, view.specs[unit].volumes, view.alive)
+    other = view.handovers.predecessor(unit, machine, gained, view.specs[unit].volumes, view.machines.alive)
     if other is None:
         return None
-    view.successors.add(unit)
+    view.this_pass.successors.add(unit)
     state = view.states(other.unit).get(other.machine)
     is_stopping = state is not None and state.active == "deactivating"
     return Hold(f"{other.unit} still writes to {other.storage}", awaits_stop=is_stopping)

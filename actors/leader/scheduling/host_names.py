@@ -31,9 +31,9 @@ def record_host_names(turn: Pass) -> None:
     """Copy new host names from the states of units into their records."""
     view = turn.view
     for unit in turn.units:
-        machines = view.placed.get(unit, ())
+        machines = view.places.placed.get(unit, ())
         record = view.units.get(unit)
-        if len(machines) != 1 or record is None or not (record.host_name or unit in view.foreign_host_names):
+        if len(machines) != 1 or record is None or not (record.host_name or unit in view.reports.foreign_host_names):
             continue
         name = unrecorded_name(view, unit, view.kept(STATES, f"{min(machines)}/{unit}"))
         if name:

@@ -16,8 +16,8 @@ from .view import View
 def leave_engineless(turn: Pass) -> None:
     """A container that is down leaves a machine whose engine stays silent, if it could run elsewhere."""
     view = turn.view
-    for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
-        spec = view.specs.get(unit) if machine in view.impaired else None
+    for machine, unit, _ in view.places_of(turn.units) if view.machines.impaired else ():
+        spec = view.specs.get(unit) if machine in view.machines.impaired else None
         if spec is None or spec.container is None or spec.is_global or spec.one_off:
             continue
         if not impairments.lacks_engine(view.placements.machines[machine]):
@@ -36,5 +36,5 @@ def leave_engineless(turn: Pass) -> None:
 def _lack_most_engines(view: View) -> bool:
     """The brake, for engines: when most of them fail at once, the others could not take all their containers."""
     machines = view.placements.machines
-    silent = sum(impairments.lacks_engine(machines[machine]) for machine in view.impaired)
+    silent = sum(impairments.lacks_engine(machines[machine]) for machine in view.machines.impaired)
     return placement.brake(silent, sum(machine.has_engine for machine in machines.values()))

@@ -43,13 +43,14 @@ def drop_unwanted(turn: Pass) -> None:
         if wanted is None or wanted.desired is Desired.INACTIVE or spec is None:
             if not must_linger(view, unit, item, machine):
                 turn.remove(unit, machine, *(pauses.begin_renamed(view, unit, machine) if wanted is None else ()))
-        elif machine in view.alive:
+        elif machine in view.machines.alive:
             why = placement.refusal(spec, view.placements.machines[machine], view.placements)
             why = why or placement.port_refusal(spec, view.changed_before(unit, machine), view.placements)
             if why and _awaits_storage(turn, spec, machine):
                 turn.waiting.add(unit)
             elif why and not sidecars.must_wait(view, unit, machine):
-                is_drained = machine in view.draining and view.is_well(unit)  # It follows a volume or another unit.
+                # It follows a volume or another unit.
+                is_drained = machine in view.machines.draining and view.is_well(unit)
                 evict(turn, Eviction(spec, machine, Urgency.FORCED, why, "drain" if is_drained else "constraint"))
 
 
@@ -65,10 +66,10 @@ def _awaits_storage(turn: Pass, spec: UnitSpec, machine: str) -> bool:
 def leave_halted(turn: Pass) -> None:
     """A service that has ended on a machine that shuts down does not wait for the slower ones there."""
     view = turn.view
-    for machine, unit, _ in view.places_of(turn.units) if view.shutting_down else ():
+    for machine, unit, _ in view.places_of(turn.units) if view.machines.shutting_down else ():
         spec = view.specs.get(unit)
         state = view.states(unit).get(machine)
-        if machine not in view.shutting_down or spec is None or state is None or not state.is_halted:
+        if machine not in view.machines.shutting_down or spec is None or state is None or not state.is_halted:
             continue
         if spec.is_service and not spec.lost_after and not view.placements.volumes.is_home(spec, machine):
             evict(turn, Eviction(spec, machine, Urgency.RESCUE, "its machine is shutting down", "drain"))
@@ -102,7 +103,7 @@ def drain(turn: Pass) -> None:
     """
     view = turn.view
     here = turn.view.placements
-    for machine in sorted(view.draining):
+    for machine in sorted(view.machines.draining):
         order = view.order(machine).drain
         assert order is not None
         if turn.is_drain_held(machine):
@@ -112,7 +113,7 @@ def drain(turn: Pass) -> None:
         is_late = view.now >= order.stops_at and not is_testing
         is_forced = is_reboot_forced(view, machine)
         units = sorted([unit for unit in here.on.get(machine, ()) if unit not in STORAGE_UNITS])
-        movable = [unit for unit in units if unit in view.specs and unit not in view.globals]
+        movable = [unit for unit in units if unit in view.specs and unit not in view.kinds.globals]
         turn.is_pending = turn.is_pending or bool(movable)
         why = f"its machine is drained ({order.reason})" if order.reason else "its machine is drained"
         specs = [view.specs[unit] for unit in movable]
@@ -125,7 +126,7 @@ def drain(turn: Pass) -> None:
         if is_testing or (not is_late and pauses.needs_ingress(view, machine)):
             continue
         leaving = here.leaving.get(machine, set())
-        if not movable and all(unit in view.globals for unit in leaving):
+        if not movable and all(unit in view.kinds.globals for unit in leaving):
             for unit in units:
                 if unit != INGRESS_UNIT or not order.admits_ingress:
                     turn.remove(unit, machine)
@@ -157,7 +158,7 @@ def rebalance(turn: Pass, item: Item | None) -> None:
     stay = None
     while left:
         unit, machine, _ = left.pop(0)
-        if (machine, unit) in view.places and machine in view.alive and unit in view.specs:
+        if (machine, unit) in view.places and machine in view.machines.alive and unit in view.specs:
             stay = evict(turn, Eviction(view.specs[unit], machine, Urgency.OPTIONAL, why, "rebalance"))
             break
     following = replace(plan, moves=tuple(left), next=round(view.now + 60.0 / plan.per_minute, 3))
@@ -172,14 +173,14 @@ def rebalance(turn: Pass, item: Item | None) -> None:
 def leave_failed(turn: Pass) -> None:
     """Reschedule=: move a unit that has failed permanently to another machine, after a delay."""
     view = turn.view
-    for unit, spec in view.wanted(view.watched.intersection(turn.units)).items():
+    for unit, spec in view.wanted(view.kinds.watched.intersection(turn.units)).items():
         wanted = view.units[unit]
         if not spec.reschedule or spec.is_global or wanted.desired is not Desired.LAUNCHED:
             continue
         for machine, state in sorted(view.states(unit).items()):
             if state.active != "failed" or state.run_id != wanted.run_id:
                 continue
-            if (machine, unit) not in view.places or machine not in view.alive:
+            if (machine, unit) not in view.places or machine not in view.machines.alive:
                 continue
             failures = view.failures(unit, RESCHEDULE_WINDOW_S)
             if failures >= spec.reschedule:
@@ -195,9 +196,9 @@ def leave_failed(turn: Pass) -> None:
 def leave_unbound(turn: Pass) -> None:
     """A service that cannot bind its port leaves as soon as another machine has the address."""
     view = turn.view
-    for machine, unit, _ in view.places_of(view.watched.intersection(turn.units)):
+    for machine, unit, _ in view.places_of(view.kinds.watched.intersection(turn.units)):
         spec = view.specs[unit]
-        if machine in view.alive and bound_addresses(spec) and spec.is_service and _is_down(view, unit):
+        if machine in view.machines.alive and bound_addresses(spec) and spec.is_service and _is_down(view, unit):
             turn.waiting.add(unit)
             if why := view.placements.ties.address_refusal(spec, machine):
                 evict(turn, Eviction(spec, machine, Urgency.RESCUE, why, "constraint", Takes.BLOCK_OR_MOVABLE))

@@ -37,9 +37,9 @@ def _released(view: View) -> set[str]:
 def prune_release(view: View) -> Transaction | None:
     """Return the transaction that ends an administrator's release of the brake for the machines that are back."""
     released = _released(view)
-    if released <= view.lost:
+    if released <= view.machines.lost:
         return None
-    remaining = tuple(sorted(released & view.lost))
+    remaining = tuple(sorted(released & view.machines.lost))
     step = commands.put(BRAKE_RELEASE, BrakeRelease(remaining).dump()) if remaining else commands.delete(BRAKE_RELEASE)
     return [commands.modified_at(BRAKE_RELEASE, view.items(BRAKE_RELEASE)[BRAKE_RELEASE].mod)], [step]
 
@@ -69,7 +69,7 @@ class Losses:
     def note(self, view: View, now: float) -> None:
         """Note which of the known machines are lost."""
         self._now = now
-        lost = view.lost
+        lost = view.machines.lost
         self._of_outages &= lost
         self._cold_start.awaited &= lost
         self._inherited = self._inherited & lost if self._has_polled else set(lost)
@@ -79,12 +79,12 @@ class Losses:
             self._since[machine] = -math.inf if is_old else now
         self._impaired_since = {
             (machine, lacks): self._impaired_since.get((machine, lacks), now)
-            for machine in view.impaired
+            for machine in view.machines.impaired
             for lacks in (lacks_engine, lacks_storage)
             if lacks(view.placements.machines[machine])
         }
         if self._roll_call is None:
-            boots = (AliveRecord.load(item.value).boot_id for item in view.alive.values())
+            boots = (AliveRecord.load(item.value).boot_id for item in view.machines.alive.values())
             self._roll_call = RollCall(self._returns, now, has_own_lease=self._boot_id in boots)
         self._has_polled = True
 
@@ -107,8 +107,8 @@ class Losses:
         self._together |= self._missing  # They still count as lost at once, however long the roll call takes.
         lost = {machine for machine, since in self._since.items() if since > -math.inf}
         lost -= _released(view) | self._as_one
-        unheard = {machine for machine, item in view.alive.items() if item.lease in self.unrenewed}
-        self._roll_call.count(lost, unheard, len(view.alive))
+        unheard = {machine for machine, item in view.machines.alive.items() if item.lease in self.unrenewed}
+        self._roll_call.count(lost, unheard, len(view.machines.alive))
 
     @property
     def _missing(self) -> AbstractSet[str]:
@@ -131,10 +131,10 @@ class Losses:
         """
         self._call_roll(view)
         recent = {m for m, since in self._since.items() if self._now - since < BRAKE_WINDOW_S or m in self._together}
-        quiet = sum(item.lease in silent for item in view.alive.values()) if silent else 0
+        quiet = sum(item.lease in silent for item in view.machines.alive.values()) if silent else 0
         counted = recent - _released(view)
         self._as_one &= counted
-        alive = len(view.alive)
+        alive = len(view.machines.alive)
         if site_brake.engages(counted, self._as_one, alive, quiet):
             self._of_outages |= recent
             self._find_lost_site(view, counted)
@@ -157,19 +157,19 @@ class Losses:
             return
         self._search_at = self._now + _SEARCH_S
         state = view.placements
-        machines = [*state.machines.values(), *map(view.candidate, view.lost)]
+        machines = [*state.machines.values(), *map(view.machines.candidate, view.machines.lost)]
         domains = domains_of({machine.id: Location.of(dict(machine.metadata)) for machine in machines})
         struck = (domain for domain in domains if not counted.isdisjoint(domain.machines))
-        site = counted & site_brake.largest_lost_domain(view.lost, struck)
-        units = (unit for machine in view.lost for unit in view.by_machine.get(machine, ()))
-        if len(site) > max(len(self._as_one), 1) and not site_brake.shortage(units, view.lost, state):
+        site = counted & site_brake.largest_lost_domain(view.machines.lost, struck)
+        units = (unit for machine in view.machines.lost for unit in view.places.by_machine.get(machine, ()))
+        if len(site) > max(len(self._as_one), 1) and not site_brake.shortage(units, view.machines.lost, state):
             logger.warning("%d lost machines are a whole site or provider, and count as one loss", len(site))
             self._as_one = site
 
     def obstacle(self, view: View, spec: UnitSpec) -> Obstacle | None:
         """Return what keeps a unit from being placed, which is the brake if only that holds it on a lost machine."""
         is_tied = spec.machine_id or view.placements.volumes.fixed(spec)
-        if self.braking and spec.name.full in view.placed and not is_tied:
+        if self.braking and spec.name.full in view.places.placed and not is_tied:
             return Obstacle(ObstacleKind.BRAKE)
         return find_obstacle(spec, view.placements)
 

@@ -42,7 +42,7 @@ logger = logging.getLogger("argosy.scheduler")
 def free(turn: Pass, spec: UnitSpec) -> str:
     """Help a unit that no machine takes because of where its movable volumes are; returns what was begun for it."""
     for machine, volumes in sorted(movable.by_machine(spec, turn.view.placements).items()):
-        if machine in turn.view.alive:
+        if machine in turn.view.machines.alive:
             if move_along(turn, spec, machine):
                 return f"its volume {volumes[0]} is being moved"
         elif _leave_behind(turn, spec, machine, volumes):
@@ -74,7 +74,7 @@ def record_contents(turn: Pass) -> None:
 
 def _has_other_user(view: View, unit: str, copy: VolumeCopy) -> bool:
     """Return whether another unit uses a volume too, whose reports may contradict those of this one."""
-    return any(user != unit and user in view.placed for user in copy.units)
+    return any(user != unit and user in view.places.placed for user in copy.units)
 
 
 def move_along(
@@ -163,7 +163,7 @@ def _leave_behind(turn: Pass, spec: UnitSpec, machine: str, volumes: list[str]) 
     patience = movable.patience(spec, turn.losses.is_expected(view, machine))
     if (past := view.kept(PAST_STALLS, machine)) is not None:  # a shorter grace period must not cost data
         patience += PastStalls.load(past.value).early_ms / 1000
-    if turn.losses.braking or (view.is_known(machine) and turn.losses.age(machine) < patience):
+    if turn.losses.braking or (view.machines.is_known(machine) and turn.losses.age(machine) < patience):
         return False
     if not all(_is_dispensable(view, volume, machine) for volume in volumes) or not _target(view, spec, may_evict=True):
         return False

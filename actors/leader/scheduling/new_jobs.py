@@ -24,12 +24,12 @@ _DEPARTURES = (b'"request":{', b'"drain":{', b'"rebooting":"')
 def is_job(view: View, unit: str) -> bool:
     """Return whether a unit is expected to end, given the timers that are stored."""
     spec = view.specs.shared.get(unit)
-    return spec is not None and spec.is_expected_to_end(view.timers_of[unit] > 0)
+    return spec is not None and spec.is_expected_to_end(view.timers.counts[unit] > 0)
 
 
 def is_service(view: View, unit: str) -> bool:
     """Return whether a unit is meant to stay up on one machine, given the timers that are stored."""
-    return unit in view.specs and unit not in view.globals and not is_job(view, unit)
+    return unit in view.specs and unit not in view.kinds.globals and not is_job(view, unit)
 
 
 def needs_of(spec: UnitSpec) -> set[str]:
@@ -86,7 +86,7 @@ def delaying_reboot(view: View, unit: str) -> str:
 
 def _is_departing(view: View, machine: str) -> bool:
     order = view.order(machine)
-    if machine not in view.alive:  # One that has not returned in time is not waited for.
+    if machine not in view.machines.alive:  # One that has not returned in time is not waited for.
         return order.is_updating and (order.turn is None or order.turn.is_over or view.now < order.turn.deadline)
     return order.is_updating or (order.request is not None and order.request.waits_for_work)
 
@@ -104,7 +104,7 @@ def reboot_hold(view: View, unit: str, machine: str, item: Item | None) -> tuple
     name = awaited_reboot(view, unit, machine)
     if not name or abs(view.now - since) >= JOB_WAIT_S:
         return None, 0.0
-    view.successors.add(unit)
+    view.this_pass.successors.add(unit)
     return Hold(f"{name} is about to reboot; the job waits for that, {JOB_WAIT_S / 60:g} minutes at most"), since
 
 

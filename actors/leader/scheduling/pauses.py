@@ -100,7 +100,9 @@ def begin_after_loss(view: View, unit: str, machine: str) -> list[Operation]:
         routed = list(routed_units(view, spec.application))
     if not routed or _is_served(view, routed):
         return []
-    pause = Pause(spec.service, machine, view.places[machine, unit].create, 0.0, (), was_ailing=unit in view.ailing)
+    pause = Pause(
+        spec.service, machine, view.places[machine, unit].create, 0.0, (), was_ailing=unit in view.reports.ailing
+    )
     return _put(view, spec, pause, need)
 
 
@@ -191,7 +193,7 @@ def upkeep(view: View, refused: Container[str], begun: Container[str] = ()) -> I
     for key, item in view.items(PAUSES).items():
         if name_in(PAUSES, key) not in begun:
             yield [commands.modified_at(key, item.mod)], _advance(view, key, Pause.load(item.value), refused)
-    for machine in sorted(view.shutting_down) if view.items(ROUTES) else ():
+    for machine in sorted(view.machines.shutting_down) if view.items(ROUTES) else ():
         for unit in sorted(view.placements.on.get(machine, ())):
             if not any(_runs_on(view, client, machine) for client in clients_of(view, unit)):  # They stop first.
                 yield [], begin(view, unit, machine)
@@ -246,7 +248,7 @@ def _advance(view: View, key: bytes, pause: Pause, refused: Container[str]) -> l
         return [commands.delete(key)]
     if _has_handed_over(view, unit):
         return _moved(view, key, pause)
-    if pause.machine in view.shutting_down and _runs_on(view, unit, pause.machine):
+    if pause.machine in view.machines.shutting_down and _runs_on(view, unit, pause.machine):
         return []  # The pause must not begin a second time.  The ingresses keep the limit themselves.
     if unit in refused and not _is_being_copied(view, spec, _SETTLE_S):
         return [commands.delete(key)]
@@ -345,7 +347,7 @@ def _is_ready(view: View, spec: UnitSpec, pause: Pause) -> bool:
     if wanted.desired is not Desired.LAUNCHED:
         return False
     for machine, state in view.states(unit).items():
-        item = view.places.get((machine, unit)) if machine in view.alive else None
+        item = view.places.get((machine, unit)) if machine in view.machines.alive else None
         if item is None or state.run_id != wanted.run_id or not PlaceRecord.load(item.value).launched:
             continue
         if state.is_well(wanted.run_id) or (pause.was_ailing and any(not one.withdrawal for one in state.endpoints)):

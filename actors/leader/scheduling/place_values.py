@@ -94,7 +94,7 @@ def _prolonged_value(
 def _unfinished_relief(view: View, unit: str, stored: PlaceRecord) -> Relief | None:
     """Return the relief of a stored placement for as long as the placement that it replaces exists."""
     relief = stored.relief
-    return relief if relief is not None and relief.source in view.placed.get(unit, ()) else None
+    return relief if relief is not None and relief.source in view.places.placed.get(unit, ()) else None
 
 
 def _record(
@@ -150,7 +150,7 @@ def _partition_policy(
     """
     if spec is None:
         return False, False
-    has_timer = view.timers_of[unit] > 0
+    has_timer = view.timers.counts[unit] > 0
     keeps_running = spec.keeps_running(wanted.on_partition, has_timer)
     follows_storage = False
     if spec.volumes and not has_timer:

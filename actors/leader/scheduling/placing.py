@@ -34,7 +34,7 @@ def keep_data(turn: Pass) -> None:
     specs = view.specs.shared
     with_volumes = [unit for unit in turn.units if unit in specs and specs[unit].volumes]
     for machine, unit, item in view.places_of(with_volumes):
-        if machine in view.alive and not turn.awaited_volume(unit):
+        if machine in view.machines.alive and not turn.awaited_volume(unit):
             if PlaceRecord.load(item.value).hash == view.units[unit].hash:  # it runs with this version of the file
                 view.keep_data(unit, machine)
 
@@ -42,22 +42,22 @@ def keep_data(turn: Pass) -> None:
 def update_places(turn: Pass) -> None:
     """Update the placements on live machines; a placement on a lost machine moves, or waits."""
     for machine, unit, item in turn.view.places_of(turn.units):
-        if machine in turn.view.alive:
+        if machine in turn.view.machines.alive:
             turn.update_place(unit, machine, item)
 
 
 def place_globals(turn: Pass, is_due: bool) -> None:
     """Place global units on all machines that may have them; ``is_due``: machines have changed."""
     view = turn.view
-    units = view.globals if is_due else view.globals.intersection(turn.units)
+    units = view.kinds.globals if is_due else view.kinds.globals.intersection(turn.units)
     for unit, spec in view.wanted(units).items():
-        for machine in sorted(view.alive):
+        for machine in sorted(view.machines.alive):
             if (machine, unit) not in view.places and not turn.awaited_volume(unit):
                 if not placement.refusal(spec, view.placements.machines[machine], view.placements):
                     turn.place(unit, machine)
         if not turn.losses.braking:
-            for machine in view.placed.get(unit, set()) - view.alive.keys():
-                if machine not in view.lost or not _outlasts_loss(view, spec, machine):
+            for machine in view.places.placed.get(unit, set()) - view.machines.alive.keys():
+                if machine not in view.machines.lost or not _outlasts_loss(view, spec, machine):
                     turn.delete_place(unit, machine)
 
 
@@ -66,7 +66,7 @@ def _outlasts_loss(view: View, spec: UnitSpec, machine: str) -> bool:
     unit = spec.name.full
     if unit not in INGRESS_UNITS:
         return unit in STORAGE_UNITS
-    lost = view.candidate(machine)
+    lost = view.machines.candidate(machine)
     item = view.places[machine, unit]
     if lost.draining or lost.shuts_down:
         return False
@@ -85,24 +85,24 @@ def place_missing(turn: Pass, stuck: int = 0) -> None:
     for unit, spec in view.wanted(turn.units).items():
         if spec.is_global:
             continue
-        places = sorted(view.placed.get(unit, ()))
-        alive = [machine for machine in places if machine in view.alive]
+        places = sorted(view.places.placed.get(unit, ()))
+        alive = [machine for machine in places if machine in view.machines.alive]
         for machine in alive[1:] if not view.machine_of_relief(unit) else ():  # it was a global unit
             evict(turn, Eviction(spec, machine, Urgency.FORCED, "it runs once from now on", "constraint"))
         if alive:
             continue
         may_end = spec.type == "oneshot" or spec.may_complete
-        if may_end and unit not in view.holders and has_lost_its_work(view, unit):
+        if may_end and unit not in view.places.holders and has_lost_its_work(view, unit):
             turn.steps.add([view.stored.guard(unit)], [commands.delete(key_of(DONE, unit))])
             turn.unplaced[unit] = "it runs again, because the storage that it prepared is gone"
             continue
         if spec.is_job and view.job_end(unit) is not None:
-            if unit not in view.holders:  # a machine that comes back must not run it again
+            if unit not in view.places.holders:  # a machine that comes back must not run it again
                 for machine in places:
                     turn.delete_place(unit, machine)
             continue
         home = view.placements.ties.placed_data.get(unit, "")
-        if home in places and not view.is_known(home):
+        if home in places and not view.machines.is_known(home):
             turn.delete_place(unit, home)
             turn.unplaced[unit] = "the machine with its written data was removed"
             continue
@@ -193,11 +193,11 @@ def is_stranded(view: View, unit: str) -> bool:
         return True
     if any(not one.phase.is_over for volume in spec.volumes for one in state.volumes.operations(volume)):
         return True
-    for key in view.impaired if spec.container is not None else ():
+    for key in view.machines.impaired if spec.container is not None else ():
         silent = state.machines[key]
         if impairments.lacks_engine(silent) and not placement.lasting_refusal(spec, silent, state.volumes):
             return True
-    return bool(view.lost or view.draining or view.shutting_down) and all(
+    return bool(view.machines.lost or view.machines.draining or view.machines.shutting_down) and all(
         machine.draining or machine.shuts_down or placement.lasting_refusal(spec, machine, state.volumes)
         for machine in state.machines.values()
     )
@@ -207,7 +207,7 @@ def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:
     """Why a unit cannot be placed anywhere yet; ``places``: the lost machines that it is placed on."""
     if places and turn.losses.braking:
         return "more than half of the machines were lost at once: held"
-    known = [machine for machine in places if turn.view.is_known(machine)]
+    known = [machine for machine in places if turn.view.machines.is_known(machine)]
     if known and not turn.view.placements.volumes.has_left(spec, known[0]):
         if turn.losses.is_awaited(known[0]):
             return "its machine went down with most others, which are still returning; it waits up to three minutes"
@@ -217,7 +217,7 @@ def _must_wait(turn: Pass, unit: str, spec: UnitSpec, places: list[str]) -> str:
     left = max((_seconds_for_unnamed_volumes(turn, spec, machine) for machine in known), default=0.0)
     if left > 0:
         return f"the machine is lost; it has a volume of its image, for which the unit waits {left:.0f} s more"
-    return "the unit is still ending elsewhere" if turn.view.holders.get(unit) else ""
+    return "the unit is still ending elsewhere" if turn.view.places.holders.get(unit) else ""
 
 
 def _seconds_for_unnamed_volumes(turn: Pass, spec: UnitSpec, machine: str) -> float:
@@ -251,7 +251,7 @@ def _is_new_surplus(view: View, spec: UnitSpec) -> bool:
     granted = view.stored[name.template].record.granted_replicas if name.template in view.stored else None
     if granted is None or not name.instance.isdecimal() or int(name.instance) <= granted:
         return False
-    return name.full not in view.placed and view.kept(MOVES, name.full) is None
+    return name.full not in view.places.placed and view.kept(MOVES, name.full) is None
 
 
 def _replace(turn: Pass, unit: str, spec: UnitSpec, target: str) -> None:

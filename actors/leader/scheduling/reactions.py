@@ -29,7 +29,7 @@ UPHOLD_S = 5.0
 def react(turn: Pass, upheld: dict[str, float]) -> None:
     """Act on the ends of related units; ``upheld``: when each unit was last started because another upholds it."""
     view = turn.view
-    for unit in sorted(view.related.intersection(turn.units)):
+    for unit in sorted(view.kinds.related.intersection(turn.units)):
         spec = view.specs[unit]
         if spec.related.get("OnFailure") or spec.related.get("OnSuccess"):
             _react_to_end(turn, unit, spec)
@@ -80,9 +80,9 @@ def _uphold(turn: Pass, unit: str, upheld: dict[str, float]) -> None:
 def finish_jobs(turn: Pass) -> None:
     """Store the completion of a oneshot or a service, so that it does not run again; RemoveAfter= destroys a job."""
     view = turn.view
-    candidates = (unit for unit in turn.units if unit in view.watched or view.dependencies.is_involved(unit))
+    candidates = (unit for unit in turn.units if unit in view.kinds.watched or view.dependencies.is_involved(unit))
     once = set(filter(view.runs_once, candidates))
-    for unit in sorted(view.watched.intersection(turn.units) | once):
+    for unit in sorted(view.kinds.watched.intersection(turn.units) | once):
         spec = view.specs.get(unit)
         wanted = view.units[unit]
         if spec is None or not (spec.is_job or unit in once) or wanted.desired is not Desired.LAUNCHED:

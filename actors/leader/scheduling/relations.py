@@ -39,7 +39,7 @@ def phase_of(view: View, unit: str, near: str = "") -> Phase:
     spec = view.specs.get(unit)
     if wanted.desired is Desired.LAUNCHED and view.job_end(unit) is not None:  # even if its machine is lost
         return Phase.UP if spec is not None and spec.remain_after_exit else Phase.DONE
-    machines = view.placed.get(unit, set())
+    machines = view.places.placed.get(unit, set())
     states = view.states(unit)
     if spec is not None and spec.is_global and near in machines:
         machines = {near}
@@ -120,7 +120,7 @@ def _ignores_obstacles(view: View, unit: str) -> bool:
     if deployment is None or not (deployment.is_forced or (spec.name.template or unit) in deployment.replaces):
         return False
     if not deployment.is_forced:
-        view.successors.add(unit)  # The command may be repeated with that option.
+        view.this_pass.successors.add(unit)  # The command may be repeated with that option.
     return deployment.is_forced
 
 
@@ -142,8 +142,8 @@ def _has_run_elsewhere(view: View, unit: str, machine: str) -> bool:
     run_id = view.units[unit].run_id
     if not view.specs[unit].is_service:
         return False
-    others = (other for other in view.placed.get(unit, ()) if other != machine)
-    left = (other for other in others if other not in view.alive or unit not in view.globals)
+    others = (other for other in view.places.placed.get(unit, ()) if other != machine)
+    left = (other for other in others if other not in view.machines.alive or unit not in view.kinds.globals)
     places = (PlaceRecord.load(view.places[other, unit].value) for other in left)
     if any(place.is_kept or (place.launched and place.run_id == run_id) for place in places):
         return True
@@ -152,24 +152,26 @@ def _has_run_elsewhere(view: View, unit: str, machine: str) -> bool:
 
 
 def _awaited(view: View, service: str, near: str) -> Instance | None:
-    if service in view.globals or service not in view.awaited:  # the phase of a global unit depends on the machine
+    # The phase of a global unit depends on the machine, so it is computed each time.
+    if service in view.kinds.globals or service not in view.this_pass.awaited:
         members = view.dependencies.members(service)
-        view.awaited[service] = start_order.deciding([_instance(view, unit, near) for unit in members])
-    return view.awaited[service]
+        view.this_pass.awaited[service] = start_order.deciding([_instance(view, unit, near) for unit in members])
+    return view.this_pass.awaited[service]
 
 
 def _instance(view: View, unit: str, near: str) -> Instance:
-    machines = view.placed.get(unit, set())
+    machines = view.places.placed.get(unit, set())
     if view.job_end(unit) is None:
         phase = phase_of(view, unit, near)
     else:
         phase = Phase.WAITING if has_lost_its_work(view, unit) else Phase.DONE
-    return Instance(unit, phase, view.specs.shared[unit].type == "oneshot", bool(machines) and machines <= view.lost)
+    is_lost = bool(machines) and machines <= view.machines.lost
+    return Instance(unit, phase, view.specs.shared[unit].type == "oneshot", is_lost)
 
 
 def has_lost_its_work(view: View, unit: str) -> bool:
     """Whether a completed unit that others start after must run again, because one of its volumes was given up."""
-    if not view.runs_once(unit) or any(machine in view.alive for machine in view.placed.get(unit, ())):
+    if not view.runs_once(unit) or any(machine in view.machines.alive for machine in view.places.placed.get(unit, ())):
         return False
     end = view.job_end(unit)
     if end is None or not end.machine or view.units[unit].desired is not Desired.LAUNCHED:
@@ -185,10 +187,10 @@ def _has_stopping_client(view: View, unit: str) -> bool:
     """Whether a unit that starts after this one is stopping too, and so goes first."""
     services = view.dependencies.services_of(unit)
     for service in services:
-        if service not in view.has_stopping_client:
+        if service not in view.this_pass.has_stopping_client:
             clients = view.dependencies.clients(service)
-            view.has_stopping_client[service] = any(_is_stopping(view, client) for client in clients)
-    return any(view.has_stopping_client[service] for service in services)
+            view.this_pass.has_stopping_client[service] = any(_is_stopping(view, client) for client in clients)
+    return any(view.this_pass.has_stopping_client[service] for service in services)
 
 
 def must_linger(view: View, unit: str, item: Item, machine: str) -> bool:

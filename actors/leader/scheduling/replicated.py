@@ -29,11 +29,16 @@ def create_volumes(turn: Pass) -> None:
     """Create what one unit asks for.  All users of a missing volume wait: they would make it a local one."""
     view = turn.view
     has_created = False
-    if not view.asking:
+    if not view.volume_users.asking:
         return
     specs = view.wanted(turn.units).values()
     used = {volume for spec in specs for volume in (*spec.volumes, *asked_for(spec))}
-    askers = {unit for volume in used for unit in view.volume_users.get(volume, ()) if unit in view.asking}
+    askers = {
+        unit
+        for volume in used
+        for unit in view.volume_users.by_volume.get(volume, ())
+        if unit in view.volume_users.asking
+    }
     for unit, spec in view.wanted(askers).items():
         if not (asked := new_volumes.lacking(spec, view.placements.volumes)):
             continue
@@ -53,9 +58,9 @@ def awaited_user(view: View, spec: UnitSpec) -> str:
     for volume in spec.volumes:
         for home, copy in known.copies(volume).items() if known.kind(volume) == "block" else ():
             for unit in copy.units:
-                is_user = unit not in view.units or unit in view.volume_users.get(volume, ())
-                machines = {*view.placed.get(unit, ()), *view.holders.get(unit, ())} - {home}
-                if is_user and not machines.isdisjoint(view.alive):
+                is_user = unit not in view.units or unit in view.volume_users.by_volume.get(volume, ())
+                machines = {*view.places.placed.get(unit, ()), *view.places.holders.get(unit, ())} - {home}
+                if is_user and not machines.isdisjoint(view.machines.alive):
                     return f"{unit} is still ending on the machine that had its volume {volume}"
     return ""
 
@@ -97,7 +102,7 @@ def _awaits_drain(turn: Pass, group: Group) -> bool:
     view = turn.view
     return any(
         turn.is_drain_held(home) or any((home, spec.name.full) in view.places for spec in group.units)
-        for home in view.draining.intersection(group.homes.values()) - view.shutting_down
+        for home in view.machines.draining.intersection(group.homes.values()) - view.machines.shutting_down
     )
 
 
@@ -115,7 +120,7 @@ def group_of(view: View, volume: str) -> Group:
 
 
 def _users(view: View, volume: str) -> list[str]:
-    wanted = view.wanted(view.volume_users.get(volume, ())).items()
+    wanted = view.wanted(view.volume_users.by_volume.get(volume, ())).items()
     return [unit for unit, spec in wanted if volume in spec.volumes and not (spec.is_job and view.job_end(unit))]
 
 
@@ -124,15 +129,15 @@ def _may_move(turn: Pass, group: Group) -> bool:
     units = [spec.name.full for spec in group.units]
     patience = max((spec.lost_after for spec in group.units), default=0.0)
     for home in set(group.homes.values()):
-        if home not in view.alive:
+        if home not in view.machines.alive:
             if turn.losses.braking or turn.losses.is_awaited(home):
                 return False
-            if view.is_known(home) and turn.losses.age(home) < patience:
+            if view.machines.is_known(home) and turn.losses.age(home) < patience:
                 return False
-        elif home in view.shutting_down:  # it stops its units in their order
+        elif home in view.machines.shutting_down:  # it stops its units in their order
             if patience or any(state.is_any_run_busy for unit in units for state in view.states(unit).values()):
                 return False
-        elif home not in view.draining and turn.losses.holds(home, lacks_storage, patience):
+        elif home not in view.machines.draining and turn.losses.holds(home, lacks_storage, patience):
             return False
     is_stored = all(view.kept(VOLUMES, f"{home}/{volume}") is not None for volume, home in group.homes.items())
     return is_stored and not homes.is_busy(group, view.placements)
@@ -143,7 +148,7 @@ def _move(turn: Pass, group: Group, target: str) -> None:
     state = turn.view.placements
     name = state.machines[target].name
     common = [
-        commands.created_at(key_of(ALIVE, target), view.alive[target].create),
+        commands.created_at(key_of(ALIVE, target), view.machines.alive[target].create),
         view.unchanged(LAST_VOLUME_OPERATION, ""),
     ]
     turn.rehomed.update(group.homes)

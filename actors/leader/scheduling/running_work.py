@@ -64,7 +64,7 @@ class RunningWork:
         self._jobs = defaultdict[str, list[str]](list)
         #: Backups and restores, by their application and by the users of their volumes, even if those are stopped.
         self._tasks = defaultdict[str, list[str]](list)
-        for unit in view.watched.union(view.timers_of, view.one_offs):
+        for unit in view.kinds.watched.union(view.timers.counts, view.kinds.one_offs):
             if self._is_running(unit):
                 self._add(unit)
 
@@ -80,7 +80,7 @@ class RunningWork:
                 found.add(f"release {number} of {application}")
         for name in units | applications:
             found.update(self._tasks.get(name, ()))
-        found.update(self.jobs_of(units - view.globals))
+        found.update(self.jobs_of(units - view.kinds.globals))
         for operation in view.placements.volumes.all_operations():
             is_concerned = machine in (operation.source, operation.target)
             if is_concerned and not operation.phase.is_over and not operation.is_automatic:
@@ -125,7 +125,7 @@ class RunningWork:
             self._jobs[need].append(description)
         task = activity.of_task(unit, view.units[unit].content, "", "")
         if task is not None:
-            users = [user for volume in task.volumes for user in view.volume_users.get(volume, ())]
+            users = [user for volume in task.volumes for user in view.volume_users.by_volume.get(volume, ())]
             for name in (task.application, *users):
                 self._tasks[name].append(description)
 

@@ -350,7 +350,7 @@ class CoreScheduler(ViewKeeper):
         if self._view is None or not units <= self._final:
             return False
         if item is None:
-            return key.startswith(PLACES) and names_in(PLACES, key)[0] not in self._view.alive
+            return key.startswith(PLACES) and names_in(PLACES, key)[0] not in self._view.machines.alive
         return key.startswith((PLACES, MOVES))
 
     def _on_state(self, unit: str, item: Item | None) -> None:
@@ -363,7 +363,7 @@ class CoreScheduler(ViewKeeper):
         self._unconfirmed.remove(unit)
         view = self._view
         needs_decision = view is not None and (
-            unit in view.watched
+            unit in view.kinds.watched
             or view.dependencies.is_involved(unit)
             or is_on_trial(view, unit)
             or is_awaited(view, unit)
@@ -492,7 +492,7 @@ class CoreScheduler(ViewKeeper):
             self._is_view_new = False
             newest_first = dict.fromkeys(reversed(self._recent))
             self._due.set_idle(chain(newest_first, view.all_names()))
-            outdated_or_missing = view.outdated.union(*view.missing.values())
+            outdated_or_missing = view.places.outdated.union(*view.missing.values())
             self._due.add(sorted(outdated_or_missing))
             self.unplaced = {}
             self._machines_changed = True
@@ -510,7 +510,7 @@ class CoreScheduler(ViewKeeper):
             self._due.add([*self._unplaced_to_retry(view), *sorted(self._waiting)])
             self._waiting = set()
         batch_size = PASS_UNITS_MAX
-        if len(view.alive) > PASS_MACHINES:
+        if len(view.machines.alive) > PASS_MACHINES:
             batch_size = min(PASS_MACHINES * self._units_per_machine, PASS_UNITS_MAX)
         # The view knows which units wait for which only after every unit has been examined in this term.
         knows_waits = not self._due.has_idle
@@ -533,7 +533,7 @@ class CoreScheduler(ViewKeeper):
         through all of them, so that none is starved.
         """
         candidates = [unit for unit in view.ranked(self.unplaced) if unit not in self._due]
-        affordable = RETRY_COMPARISONS // max(1, len(view.alive))
+        affordable = RETRY_COMPARISONS // max(1, len(view.machines.alive))
         budget = min(max(affordable, RETRY_MIN), RETRY_MAX)
         if len(candidates) <= budget:
             return candidates
@@ -546,12 +546,12 @@ class CoreScheduler(ViewKeeper):
     def _keep_results(self, turn: Pass) -> None:
         """Copy from a finished pass what later passes and the metrics need, and warn of newly refused units."""
         self._final = turn.final
-        self._waiting |= turn.waiting | turn.view.successors
+        self._waiting |= turn.waiting | turn.view.this_pass.successors
         self._is_pending = turn.is_pending
-        if turn.view.is_checking:  # A MaxUnavailable= check needs more passes to cover all instances.
+        if turn.view.checks.is_checking:  # A MaxUnavailable= check needs more passes to cover all instances.
             self._room_changed = True
             self._schedule_pass()
-        self._is_draining = bool(turn.view.draining or turn.view.shutting_down)
+        self._is_draining = bool(turn.view.machines.draining or turn.view.machines.shutting_down)
         self.placements += turn.placed
         if len(turn.units) >= PASS_MACHINES:
             machine_count = len(turn.targets) or 1

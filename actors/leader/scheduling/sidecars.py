@@ -10,7 +10,7 @@ from .view import View
 
 def of(view: View, main: str, machine: str) -> list[str]:
     """The sidecars of a unit on a machine."""
-    units = view.followers.intersection(view.by_machine.get(machine, ()))
+    units = view.kinds.followers.intersection(view.places.by_machine.get(machine, ()))
     return [unit for unit in units if (spec := view.specs.get(unit)) is not None and withdrawal.is_sidecar(spec, main)]
 
 

@@ -17,7 +17,7 @@ def with_site_spares(view: View, machine: str, forecast: Forecast) -> Forecast:
     """Add a need for each service that would be down entirely without the machine's site or provider."""
     state = view.placements
     running = {service_of(view.specs[need.unit]): need for need in reversed(forecast.needs) if _runs(view, need)}
-    if not running or machine in view.draining or len(state.machines) > SITE_MACHINES_MAX:
+    if not running or machine in view.machines.draining or len(state.machines) > SITE_MACHINES_MAX:
         return forecast
     domains = domains_of({key: Location.of(dict(candidate.metadata)) for key, candidate in state.machines.items()})
     needs = list(forecast.needs)

@@ -23,8 +23,8 @@ def leave_split(turn: Pass) -> None:
     """A service leaves a badly connected machine only if its next one reaches the services that will stay."""
     view = turn.view
     services = _Services(view)
-    for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
-        spec = view.specs.get(unit) if machine in view.impaired else None
+    for machine, unit, _ in view.places_of(turn.units) if view.machines.impaired else ():
+        spec = view.specs.get(unit) if machine in view.machines.impaired else None
         if spec is None or not _may_leave(view, spec, machine) or not services.out_of_reach(spec, machine):
             continue
         why = "its machine cannot reach the rest of its application"

@@ -38,7 +38,7 @@ def leave_starved(turn: Pass, killed: AbstractSet[str]) -> None:
     """Examine the services among ``killed``. One that has to stay is examined again after its next kill."""
     view = turn.view
     for machine, unit, _ in view.places_of(turn.units) if killed else ():
-        spec = view.specs.get(unit) if unit in killed and machine in view.alive else None
+        spec = view.specs.get(unit) if unit in killed and machine in view.machines.alive else None
         if spec is None or not is_service(view, unit):
             continue
         wanted = view.units[unit]

@@ -57,7 +57,7 @@ def holds_drain(view: View, machine: str) -> bool:
 def forecast(view: View, machine: str, planned: Mapping[str, PlannedMove] | None = None) -> Forecast:
     """Play the loss or the drain of a machine.  ``planned`` has the single moves that wait for an image, by unit."""
     state = view.placements
-    if machine not in view.alive:
+    if machine not in view.machines.alive:
         return Forecast([])
     specs = [view.specs[unit] for unit in _containers(view, machine)]
     specs = [spec for spec in specs if image_to_fetch(view, spec)]
@@ -65,9 +65,9 @@ def forecast(view: View, machine: str, planned: Mapping[str, PlannedMove] | None
     purposes = {spec.name.full: _purpose(view, spec, machine, is_spread) for spec in specs}
     leaving = [spec for spec in specs if purposes[spec.name.full] in (Purpose.DRAIN, Purpose.RESCUE)]
     needs = []
-    with state.images.choosing_spares(machine not in view.draining):
+    with state.images.choosing_spares(machine not in view.machines.draining):
         has_purpose = any(purpose is not Purpose.NONE for purpose in purposes.values())
-        has_others = len(view.alive) > 1
+        has_others = len(view.machines.alive) > 1
         targets = _destinations(view, machine, leaving) if has_purpose and has_others else {}
         for spec in specs:
             unit = spec.name.full
@@ -107,14 +107,14 @@ def _purpose(view: View, spec: UnitSpec, machine: str, is_spread: Callable[[str]
         return Purpose.RESCUE
     if state is None or not state.pid:
         return Purpose.NONE
-    if machine in view.draining:
+    if machine in view.machines.draining:
         return Purpose.DRAIN
     return Purpose.NONE if spec.name.template and is_spread(spec.name.template) else Purpose.SPARE
 
 
 def _is_spread(view: View, template: str) -> bool:
     replicas = view.stored.first_instances(template, 2 * _SPREAD_MACHINES)
-    return len({home for replica in replicas for home in view.placed.get(replica, ())}) >= _SPREAD_MACHINES
+    return len({home for replica in replicas for home in view.places.placed.get(replica, ())}) >= _SPREAD_MACHINES
 
 
 def _pull_failure(view: View, unit: str, machine: str) -> str:
@@ -158,14 +158,14 @@ def leave_without_image(turn: Pass, failing: Collection[str]) -> None:
     view = turn.view
     images = view.placements.images
     for machine, unit, _ in view.places_of(turn.units) if failing else ():
-        spec = view.specs.get(unit) if machine in failing and machine in view.alive else None
+        spec = view.specs.get(unit) if machine in failing and machine in view.machines.alive else None
         if spec is None or not _pull_failure(view, unit, machine) or has_unnamed_volumes(view, spec, machine):
             continue
         holders = images.record(movable_image(spec))
         if machine in holders.machines and _needs_new_start(view, spec, machine):
             why = "it starts again, because its image has arrived"
             evict(turn, Eviction(spec, machine, Urgency.FORCED, why, "constraint"))
-        elif machine in holders.refused and not view.alive.keys().isdisjoint(holders.machines):
+        elif machine in holders.refused and not view.machines.alive.keys().isdisjoint(holders.machines):
             why = "its image could not be pulled there"
             is_better = partial(_has_images, view, spec)
             evict(turn, Eviction(spec, machine, Urgency.RESCUE, why, "failed", Takes.BLOCK_OR_MOVABLE, is_better))

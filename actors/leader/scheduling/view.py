@@ -86,20 +86,20 @@ class View(ViewIndex):
         """Count a unit as placed on a machine."""
         self.placements.place(unit, machine)
         self._note_missing(unit)
-        self._stale[machine, unit] = None
+        self.places.stale[machine, unit] = None
 
     def unassume(self, unit: str, machine: str) -> None:
         """Count a unit as absent from a machine."""
         self.placements.remove(unit, machine)
-        self._stale[machine, unit] = None
+        self.places.stale[machine, unit] = None
 
     def unplace(self, unit: str, machine: str) -> None:
         """Take a unit off a machine, where its copy may still be ending."""
-        keep(self.placed, unit, machine, False)
-        self._check_again(unit)
+        keep(self.places.placed, unit, machine, False)
+        self.checks.note(unit)
         self.unassume(unit, machine)
-        if machine in self.alive:
-            keep(self.holders, unit, machine, True)
+        if machine in self.machines.alive:
+            keep(self.places.holders, unit, machine, True)
             keep(self.placements.leaving, machine, unit, True)
 
     def moved(self, unit: str, machine: str, target: str, why: str, cause: str = "") -> list[Operation]:
@@ -108,7 +108,7 @@ class View(ViewIndex):
 
     def amended(self, unit: str, sequel: Sequel) -> list[Operation]:
         """The step that changes the sequel of a unit's last move, unless this pass has moved it again."""
-        if unit in self._moves:
+        if unit in self.this_pass.moves:
             return []
         moves = moves_of(self.kept(MOVES, unit))
         moves[-1] = replace(moves[-1], sequel=sequel)
@@ -116,10 +116,10 @@ class View(ViewIndex):
 
     def stored_move(self, unit: str, move: Move) -> list[Operation]:
         """A transaction writes a key once, so later moves in the same pass extend the step of the first."""
-        is_first = unit not in self._moves
+        is_first = unit not in self.this_pass.moves
         if is_first:
-            self._moves[unit] = (moves_of(self.kept(MOVES, unit)), commands.put(key_of(MOVES, unit), b""))
-        moves, step = self._moves[unit]
+            self.this_pass.moves[unit] = (moves_of(self.kept(MOVES, unit)), commands.put(key_of(MOVES, unit), b""))
+        moves, step = self.this_pass.moves[unit]
         moves.append(move)
         step[:] = commands.put(commands.key_of(step), dump_list(moves[-MOVES_KEPT:]))
         return [step] if is_first else []
@@ -130,21 +130,21 @@ class View(ViewIndex):
         if spec is not None and spec.volumes:
             name = self.placements.machines[machine].name
             for volume, copy in self.placements.volumes.bind(spec, machine, name).items():
-                self._assumed_data[machine, volume] = copy
+                self.this_pass.assumed_data[machine, volume] = copy
 
     def assume_copy(self, volume: str, machine: str, copy: VolumeCopy) -> None:
         """Change the record of a volume on a machine."""
         self.placements.volumes.set(volume, machine, copy)
-        self._assumed_data[machine, volume] = copy
+        self.this_pass.assumed_data[machine, volume] = copy
 
     def unbind(self, volume: str, machine: str) -> None:
         """Take back what this pass has bound to a volume on a machine."""
-        self._assumed_data.pop((machine, volume), None)
+        self.this_pass.assumed_data.pop((machine, volume), None)
         self._update_volume(machine, volume)
 
     def data_steps(self) -> Iterator[tuple[Compare, Operation]]:
         """A condition and a step for each volume that this pass bound to a machine."""
-        for (machine, volume), copy in self._assumed_data.items():
+        for (machine, volume), copy in self.this_pass.assumed_data.items():
             yield self._volume_guard(machine, volume), commands.put(key_of(VOLUMES, machine, volume), copy.dump())
 
     def data_guards(self, unit: str, machine: str) -> list[Compare]:
@@ -182,19 +182,19 @@ class View(ViewIndex):
     def have_all_returned(self, revision: int, seconds: float) -> bool:
         """Whether each live machine has taken its lease after a revision, and within the last seconds."""
         return all(
-            item.mod > revision and self.now - self._seen_since.get(machine, self.now) < seconds
-            for machine, item in self.alive.items()
+            item.mod > revision and self.now - self.machines.seen_since.get(machine, self.now) < seconds
+            for machine, item in self.machines.alive.items()
         )
 
     def places_of(self, units: Iterable[str]) -> list[tuple[str, str, Item]]:
         """(machine, unit, item) of each placement of these units, in order."""
-        pairs = sorted((machine, unit) for unit in units for machine in self.placed.get(unit, ()))
+        pairs = sorted((machine, unit) for unit in units for machine in self.places.placed.get(unit, ()))
         return [(machine, unit, self.places[machine, unit]) for machine, unit in pairs]
 
     def machine_of_relief(self, unit: str) -> str:
         """The machine on which a unit starts while it still runs on another; see ``_reliefs.py``."""
-        machines = self.placed.get(unit, ())
-        if len(machines) < 2 or unit in self.globals:
+        machines = self.places.placed.get(unit, ())
+        if len(machines) < 2 or unit in self.kinds.globals:
             return ""
         return machine_of_relief({machine: PlaceRecord.load(self.places[machine, unit].value) for machine in machines})
 
@@ -202,7 +202,7 @@ class View(ViewIndex):
         """Whether any unit is placed on a machine, apart from those that stay when it is lost."""
         return any(
             (machine, unit) in self.places and unit not in INGRESS_UNITS and unit not in STORAGE_UNITS
-            for unit in self.by_machine.get(machine, ())
+            for unit in self.places.by_machine.get(machine, ())
         )
 
     def changed_before(self, unit: str, machine: str) -> Iterator[str]:
@@ -216,13 +216,15 @@ class View(ViewIndex):
 
     def states(self, unit: str) -> dict[str, StateRecord]:
         """The states of a unit by machine."""
-        if unit not in self._states:
-            if len(self._states) >= len(self.related) + STATES_MAX:
-                self._states = {}
-            machines = sorted({*self.placed.get(unit, ()), *self.holders.get(unit, ())})
+        if unit not in self.reports.decoded:
+            if len(self.reports.decoded) >= len(self.kinds.related) + STATES_MAX:
+                self.reports.decoded = {}
+            machines = sorted({*self.places.placed.get(unit, ()), *self.places.holders.get(unit, ())})
             items = ((machine, self._items(STATES).get(key_of(STATES, machine, unit))) for machine in machines)
-            self._states[unit] = {machine: StateRecord.load(item.value) for machine, item in items if item is not None}
-        return self._states[unit]
+            self.reports.decoded[unit] = {
+                machine: StateRecord.load(item.value) for machine, item in items if item is not None
+            }
+        return self.reports.decoded[unit]
 
     def is_over(self, unit: str) -> bool:
         """Whether a unit ran and has ended; the end of a job is stored, and outlives its machine."""
@@ -236,7 +238,9 @@ class View(ViewIndex):
         wanted = self.units[unit]
         end = self.job_end(unit)
         return (end is not None and (not end.machine or self.runs_once(unit))) or any(
-            state.is_well(wanted.on(machine).run_id) and (machine, unit) in self.places and machine in self.alive
+            state.is_well(wanted.on(machine).run_id)
+            and (machine, unit) in self.places
+            and machine in self.machines.alive
             for machine, state in self.states(unit).items()
         )
 
@@ -244,22 +248,22 @@ class View(ViewIndex):
         """Whether a unit is well, or gets requests although it is not.  One that has completed serves nobody."""
         if self.job_end(unit) is not None:
             return False
-        states = (state for machine, state in self.states(unit).items() if machine in self.alive)
+        states = (state for machine, state in self.states(unit).items() if machine in self.machines.alive)
         return self.is_well(unit) or any(in_front(state).gets_requests for state in states)
 
     def unavailable(self, template: str) -> Collection[str] | None:
         """The launched instances of a template that are not well; None if further passes must check them first."""
-        known = self._availability.get(template)
+        known = self.checks.by_template.get(template)
         if known is None:
-            known = self._availability[template] = Availability(self.stored.scan_instances(template))
+            known = self.checks.by_template[template] = Availability(self.stored.scan_instances(template))
         known.used_at = self.now
-        self._checks_left -= known.check(self._is_down, self._checks_left, self._should_run)
-        self.is_checking = self.is_checking or not known.is_known
+        self.checks.left -= known.check(self._is_down, self.checks.left, self._should_run)
+        self.checks.is_checking = self.checks.is_checking or not known.is_known
         return known.down if known.is_known else None
 
     def launched_count(self, template: str) -> int:
         """The number of launched instances of a template for which :meth:`unavailable` has just answered."""
-        return len(self._availability[template].launched)
+        return len(self.checks.by_template[template].launched)
 
     def _should_run(self, unit: str) -> bool:
         record = self.units.get(unit)
@@ -276,7 +280,7 @@ class View(ViewIndex):
         """
         spec = self.specs.shared.get(unit)
         if spec is not None and spec.may_complete:
-            return not self.timers_of[unit]
+            return not self.timers.counts[unit]
         if spec is not None and spec.is_job and is_backup(spec):
             return True
         if spec is None or spec.type != "oneshot" or spec.is_global or not self.dependencies.services_of(unit):

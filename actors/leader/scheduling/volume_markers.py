@@ -27,7 +27,7 @@ def mark_volumes(turn: Pass) -> None:
         for machine, copy in list(known.copies(volume).items()):
             if copy.is_home != (kind == "block") and not copy.target:
                 view.assume_copy(volume, machine, replace(copy, is_home=kind == "block"))
-        users = view.volume_users.get(volume, ()) if kind == "shared" else ()
+        users = view.volume_users.by_volume.get(volume, ()) if kind == "shared" else ()
         key = key_of(VOLUMES, STORAGE_ID, volume)
         if kind == "local":
             step = commands.delete(key)

@@ -50,7 +50,7 @@ def sightings(view: View, current: RebootRound) -> dict[str, ServiceSighting]:
     canaries = current.canary_machines
     found = {}
     for canary in sorted(canaries):
-        for unit in sorted({*nsmallest(UNITS_MAX, view.by_machine.get(canary, ())), *_replicas(view, canaries)}):
+        for unit in sorted({*nsmallest(UNITS_MAX, view.places.by_machine.get(canary, ())), *_replicas(view, canaries)}):
             if _is_evidence(view, current, unit, canary) and (failure := _failure_on(view, current, unit, canary)):
                 found[unit] = _sight(view, current, unit)._replace(canary=canary, failure=failure)
     followed = (*current.soak.doubts, *current.soak.excused)
@@ -106,7 +106,7 @@ def _sight(view: View, current: RebootRound, unit: str) -> ServiceSighting:
     canaries = current.canary_machines
     spec = view.specs[unit]
     doubt = current.soak.doubts.get(unit)
-    placed = set(view.placed.get(unit, ())) - {view.machine_of_relief(unit)}
+    placed = set(view.places.placed.get(unit, ())) - {view.machine_of_relief(unit)}
     machine = min(placed & canaries or placed, default="")
     replicas = islice(view.stored.scan_instances(spec.name.template), UNITS_MAX) if spec.name.template else [unit]
     company = () if databases.written(spec) else _company(view, spec.application)  # A database needs no other.
@@ -129,7 +129,7 @@ def _sight(view: View, current: RebootRound, unit: str) -> ServiceSighting:
 
 
 def _fails_unchanged(view: View, current: RebootRound, unit: str) -> bool:
-    machines = set(view.placed.get(unit, ())) - current.canary_machines if unit in view.specs else set()
+    machines = set(view.places.placed.get(unit, ())) - current.canary_machines if unit in view.specs else set()
     return any(_failure_on(view, current, unit, machine) for machine in islice(machines, UNITS_MAX))
 
 
@@ -146,8 +146,8 @@ def _is_away(view: View, unit: str, canaries: Collection[str]) -> bool:
 
 def _replicas(view: View, canaries: Collection[str]) -> list[str]:
     """Return some instances of templates that run on unchanged machines."""
-    others = (machine for machine in sorted(islice(view.alive, UNITS_MAX)) if machine not in canaries)
-    units = (unit for machine in others for unit in nsmallest(UNITS_MAX, view.by_machine.get(machine, ())))
+    others = (machine for machine in sorted(islice(view.machines.alive, UNITS_MAX)) if machine not in canaries)
+    units = (unit for machine in others for unit in nsmallest(UNITS_MAX, view.places.by_machine.get(machine, ())))
     return [unit for unit in islice(units, UNITS_MAX) if "@" in unit and is_service(view, unit)]
 
 
@@ -169,7 +169,7 @@ def serve_soak(turn: Pass) -> None:
             _try_unchanged(turn, unit, doubt, canaries)
     if view.now < current.since + _INVITATION_S and not current.soak.doubts:
         turn.is_pending = True
-        for canary in sorted(canaries.intersection(view.alive)):
+        for canary in sorted(canaries.intersection(view.machines.alive)):
             if (own := view.order(canary).turn) is not None and own.is_over and (own.boot_id or current.soak.incident):
                 _invite(turn, current, canary)
 
@@ -195,13 +195,15 @@ def _invite(turn: Pass, current: RebootRound, canary: str) -> None:
         spec = view.specs[unit]
         if view.is_well(unit) and not databases.written(spec):
             serving.setdefault(spec.name.template, []).append(unit)
-    present = {view.specs.shared[unit].name.template for unit in view.by_machine.get(canary, ()) if unit in view.specs}
+    present = {
+        view.specs.shared[unit].name.template for unit in view.places.by_machine.get(canary, ()) if unit in view.specs
+    }
     for template, units in serving.items():
-        is_moving = any(view.machine_of_relief(unit) or len(view.placed.get(unit, ())) != 1 for unit in units)
+        is_moving = any(view.machine_of_relief(unit) or len(view.places.placed.get(unit, ())) != 1 for unit in units)
         has_failed = any(any(_failed_moves(view, unit, current.since)) for unit in units)
         if len(units) < 2 or template in present or is_moving or has_failed:
             continue
-        sources = {unit: min(view.placed[unit]) for unit in units}
+        sources = {unit: min(view.places.placed[unit]) for unit in units}
         crowding = Counter(sources.values())
         unit = max(units, key=lambda one: crowding[sources[one]])
         why = "the canary of the updates needs services to run"

@@ -53,8 +53,8 @@ class Clearances:
         turn.is_pending = turn.is_pending or bool(due)
         if not due or now < self._due_at:
             return
-        units = sum(len(view.by_machine.get(machine, ())) for machine in due)
-        self._due_at = now + (units + len(view.watched) + len(view.alive)) / _EXAMINED_PER_S
+        units = sum(len(view.places.by_machine.get(machine, ())) for machine in due)
+        self._due_at = now + (units + len(view.kinds.watched) + len(view.machines.alive)) / _EXAMINED_PER_S
         self._tests = {machine: test for machine, test in self._tests.items() if machine in due}
         work = RunningWork(view)
         view.departures.endangered = {}
@@ -193,7 +193,9 @@ def _lets_start(view: View, job: str, machine: Candidate) -> bool:
 
 def _movable_services(view: View, machine: str) -> dict[str, str]:
     """Return the healthy services that another machine takes or would take, the most important first, with hashes."""
-    relieved = {unit for unit in view.by_machine.get(machine, ()) if view.machine_of_relief(unit) not in ("", machine)}
+    relieved = {
+        unit for unit in view.places.by_machine.get(machine, ()) if view.machine_of_relief(unit) not in ("", machine)
+    }
     services = [
         unit
         for unit in view.ranked(relieved.union(drain_targets(view, machine)))
@@ -226,7 +228,9 @@ def _has_left(view: View, unit: str, machine: str) -> bool:
     """Return whether a service has ended on a machine, and its data is not being copied."""
     volumes = view.placements.volumes
     operations = (operation for volume in view.specs[unit].volumes for operation in volumes.operations(volume))
-    return unit not in view.by_machine.get(machine, ()) and all(operation.phase.is_over for operation in operations)
+    return unit not in view.places.by_machine.get(machine, ()) and all(
+        operation.phase.is_over for operation in operations
+    )
 
 
 def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival], failures: list[Arrival]) -> None:

@@ -14,12 +14,12 @@ from ..scheduling.relocation import relocate
 def leave_quarantined(turn: Pass) -> None:
     """Move a service that is down, or cut off from the private network, if a sound machine can run it."""
     view = turn.view
-    for machine, unit, _ in view.places_of(turn.units) if view.impaired else ():
-        failed = view.order(machine).failed_probes if machine in view.impaired else None
+    for machine, unit, _ in view.places_of(turn.units) if view.machines.impaired else ():
+        failed = view.order(machine).failed_probes if machine in view.machines.impaired else None
         spec = view.specs.get(unit)
         if failed is None or spec is None or not is_service(view, unit):
             continue
-        if view.units[unit].desired is not Desired.LAUNCHED or machine in view.draining:
+        if view.units[unit].desired is not Desired.LAUNCHED or machine in view.machines.draining:
             continue
         turn.waiting.add(unit)  # Its failure would not cause a pass.
         is_down = MachineProbe.NETWORK in failed or not view.is_well(unit)

@@ -40,7 +40,7 @@ async def ask_standings(actor: Actor) -> dict[str, Standing]:
 def standings(view: View) -> dict[str, Standing]:
     """Return the standing of each live machine."""
     state = view.placements
-    with_volumes = {unit for users in view.volume_users.values() for unit in users}
+    with_volumes = {unit for users in view.volume_users.by_volume.values() for unit in users}
     found = {}
     for machine, known in state.machines.items():
         here = state.on.get(machine, set())

@@ -9,11 +9,11 @@ import pytest
 from msgspec.structs import replace
 
 from actors.leader.scheduling.decisions import Pass
+from actors.leader.scheduling.indexes.passes import CHECKS_MAX
 from actors.leader.scheduling.leaving import drain, drop_unwanted, rebalance
 from actors.leader.scheduling.losses import Losses
 from actors.leader.scheduling.placing import place_missing
 from actors.leader.scheduling.view import View
-from actors.leader.scheduling.view_index import CHECKS_MAX
 from actors.stored_units import new_record
 from brain.store import Item
 from fleet.records import (
@@ -134,8 +134,8 @@ def test_a_drain_checks_a_few_instances_in_each_pass_and_then_only_those_that_ch
         drain(turn)
         return turn.moved["drain"]
 
-    assert moves() == 0 and view.is_checking
-    assert moves() == 1 and not view.is_checking
+    assert moves() == 0 and view.checks.is_checking
+    assert moves() == 1 and not view.checks.is_checking
     state = key_of(STATES, "m2", "api@7.service")
     del stored.below(STATES)[state]
     view.update(state)

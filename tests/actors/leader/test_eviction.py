@@ -84,7 +84,7 @@ class Case(Stored):
         view = turn.view
         if self.machine:
             view.placements.set_machine(dataclasses.replace(view.placements.machines["m1"], **self.machine))
-            (view.shutting_down if "shuts_down" in self.machine else view.impaired).add("m1")
+            (view.machines.shutting_down if "shuts_down" in self.machine else view.machines.impaired).add("m1")
         for machine, addresses in self.addresses.items():
             view.placements.ties.note_addresses(machine, addresses)
         for now in (0.0, 100.0):

@@ -64,7 +64,7 @@ class Voter:
         units = [(form.format(f"{name}{number}"), number, text) for number in range(3) for form, text in files.items()]
         keys = [key for unit in units for key in self.store(*unit, True)]
         self.tell(keys)
-        assert len(self.view.wanted(self.view.units)) == 6 and len(self.view.timers_of) == 3
+        assert len(self.view.wanted(self.view.units)) == 6 and len(self.view.timers.counts) == 3
         for prefix, key in keys:
             del self.mirrors[prefix][key]
         self.tell(keys)
@@ -97,7 +97,7 @@ def test_an_instance_takes_a_few_hundred_bytes_beside_the_store() -> None:
     finally:
         tracemalloc.stop()
     assert voter.view.specs[units[-1]].name.instance == str(UNIT_COUNT - 1)
-    assert len(voter.view.placed) == UNIT_COUNT and used / UNIT_COUNT < UNIT_BYTES_MAX
+    assert len(voter.view.places.placed) == UNIT_COUNT and used / UNIT_COUNT < UNIT_BYTES_MAX
 
 
 def test_no_table_keeps_an_entry_of_a_destroyed_unit() -> None:

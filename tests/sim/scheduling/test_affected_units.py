@@ -34,7 +34,7 @@ def _undone(stage):
     """Return the changes that a pass over all units would make now."""
     scheduler = stage.fleet.leader().host.scheduler.actor_inbox.actor
     view = View(scheduler.items, spec_of, scheduler._view.now)
-    turn = Pass(view, sorted({*view.units, *view.placed}), Losses())
+    turn = Pass(view, sorted({*view.units, *view.places.placed}), Losses())
     for phase in (drop_unwanted, placing.update_places, placing.place_missing, reactions.finish_jobs):
         phase(turn)
     return [change for _, changes in turn.steps.batches() for change in changes]

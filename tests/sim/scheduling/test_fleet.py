@@ -74,7 +74,7 @@ def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
 
     def blind(*arguments: Any) -> _view_keeper.View:
         view = original(*arguments)
-        view.holders = Nobody()
+        view.places.holders = Nobody()
         return view
 
     patch.setattr(_view_keeper, "View", blind)
