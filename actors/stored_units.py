@@ -19,9 +19,8 @@ from fleet.scheduling import dependencies
 from fleet.scheduling.edges import Edges
 from fleet.scheduling.members import Members, keep
 from fleet.unitfile import names, parser
-from fleet.unitfile._relations import RELATIONS, SERVICE_RELATIONS
 from fleet.unitfile.keys import OLD_RELATIONS
-from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.spec import RELATIONS, SERVICE_RELATIONS, UnitSpec
 
 from .replica.window import Window, scan, scan_items
 

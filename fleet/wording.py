@@ -1,4 +1,7 @@
-"""Lists, numbers and times as messages spell them.  Pure."""
+"""Lists, numbers, sizes and times as messages spell them.  Pure.
+
+Sizes have the suffixes that unit files and systemd use.
+"""
 
 from __future__ import annotations
 
@@ -24,3 +27,13 @@ def counted(count: int, one: str, many: str = "") -> str:
 def utc(moment: float) -> str:
     """Return a Unix time as ``2025-01-31 23:59:59 UTC``."""
     return f"{datetime.fromtimestamp(moment, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def format_size(count: int) -> str:
+    """A number of bytes with at most four significant digits, in base 1024: 512B, 1.5G."""
+    value = float(count)
+    units = "BKMGT"
+    while value >= 1024 and len(units) > 1:
+        value = value / 1024
+        units = units[1:]
+    return f"{value:.4g}{units[0]}"

@@ -41,9 +41,8 @@ from .recovery._takeover import TakeoverWatch, step_aside, stop_leftovers
 from .recovery.keeper import LineageKeeper
 from .recovery.orders import ORDER_FILE, HostOrders, carry_out_order
 from .recovery.rejoin import note_token, rejoin_if_replaced
-from .self_check import SelfCheck
+from .self_check import SelfCheck, SystemCheck
 from .shutdown import is_machine_stopping, keep_serving, prepare_restart, reboot, stop_units
-from .system_check import SystemCheck
 lazy from .repair import resync
 
 logger = logging.getLogger("argosy.host")

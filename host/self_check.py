@@ -1,8 +1,13 @@
-"""Checks a running host's disk and certificate, and reports what is wrong as problems of its machine."""
+"""Checks a running host's disks, certificate and system partition, and reports faults as problems of its machine.
+
+Damage to the system partition is found by dm-verity; this module only asks the kernel about it.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import logging
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -12,6 +17,7 @@ from fleet.problem_codes import ProblemCode
 from kernel.problems import Problems
 from metrics.sample import Sample
 from runners.machine.disk_check import MIB, DiskCheck
+from runners.slots import verity
 
 #: Seconds between two checks.
 CHECK_S = 2.0
@@ -67,3 +73,30 @@ class SelfCheck:
         for name, disk in self._disks.items():
             if disk.free_bytes is not None:
                 yield Sample("argosy_disk_free_bytes", disk.free_bytes, (name,))
+
+
+logger = logging.getLogger("argosy.host")
+
+#: Seconds between two checks whether the kernel has found the system partition damaged.
+SYSTEM_CHECK_S = 30.0
+
+
+class SystemCheck:
+    """The state of the system partition.  Damage is permanent: checks end once it is found."""
+
+    def __init__(self) -> None:
+        self.is_damaged = False
+
+    async def run(self, problems: Problems) -> None:
+        """Wait for a damaged block, and report it as a problem of the machine."""
+        while not self.is_damaged:
+            await asyncio.sleep(SYSTEM_CHECK_S)
+            try:
+                self.is_damaged = await asyncio.to_thread(verity.is_damaged)
+            except (OSError, subprocess.SubprocessError) as error:
+                logger.warning("the state of the system partition is unknown: %s", error)
+        text = (
+            f"{ProblemCode.SYSTEM_DAMAGED}: its partition does not match its hash; install a "
+            "release, or reinstall this machine"
+        )
+        problems.report("system", text)

@@ -78,7 +78,7 @@ from fleet.updates.rounds import ROUND
 from transport.handshake import AGENT
 
 from ..store_client import to_json
-from . import ingress_rights, storage_keys, volume_rights
+from . import ingress_rights, volume_rights
 from ._own_keys import has_lease, is_own, is_own_endpoint, own_keys
 from .errors import NotAllowed
 
@@ -204,7 +204,7 @@ def uses_secret(store: Store, agent: str, name: str) -> bool:
         for key, item in store.live.containing(prefix, prefix_end(prefix), name.encode()):
             if name in _claims(key[len(prefix) :].decode(), item.value, machine).secrets:
                 return True
-    if ingress_rights.uses_secret(store, agent, name) or storage_keys.serves_with(store, agent, name):
+    if ingress_rights.uses_secret(store, agent, name) or volume_rights.serves_with(store, agent, name):
         return True
     if name == CLIENT_KEY:
         return volume_rights.is_client(store, agent)

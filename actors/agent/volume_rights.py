@@ -1,4 +1,4 @@
-"""What an agent may do with the records of replicated volumes.
+"""What an agent may do with the records of replicated volumes, and which keys of the storage it may read.
 
 Ceph trusts every holder of its key, so these rules only decide who gets that, and keep the records readable.
 """
@@ -14,12 +14,10 @@ from brain.commands import Operation, PutView
 from brain.store import Item, Store, prefix_end
 from fleet.records import PLACES, VOLUME_OPERATIONS, VOLUMES, PlaceRecord, VolumeOperation, key_of, name_in
 from fleet.storage._links import UNREACHED, Unreached
-from fleet.storage.cluster import CLIENT_KEY
+from fleet.storage.cluster import CLIENT_KEY, CLUSTER, SERVER_SEED, StorageCluster
 from fleet.storage.doubts import DOUBTS, PADDING, TESTIMONIES, Testimony, host_doubt
 from fleet.storage.snapshots import SNAPSHOTS
 from fleet.storage.volumes import CLIENTS, REFUSAL_CHARS_MAX, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
-
-from .storage_keys import serves_with
 
 PREFIXES = (REPLICATED, CLIENTS, USAGE, SNAPSHOTS, DOUBTS, TESTIMONIES, UNREACHED)
 _ADDRESS = re.compile(r"[\w.:\[\]-]{1,64}:\d{1,5}/[1-9]\d{0,19}", re.ASCII)
@@ -78,3 +76,9 @@ def _is_valid(put: PutView) -> bool:
 
 def _below(store: Store, prefix: bytes) -> list[tuple[bytes, Item]]:
     return list(store.range(prefix, prefix_end(prefix)))
+
+
+def serves_with(store: Store, agent: str, name: str) -> bool:
+    """Whether a secret is a key of the storage, and the machine is one of its members."""
+    item = store.live.get(CLUSTER) if name in (CLIENT_KEY, SERVER_SEED) else None
+    return item is not None and StorageCluster.load(item.value).member(agent) is not None

@@ -34,8 +34,6 @@ from .commands.backup import (
     backup_moments,
     cluster_backups,
     rebuilds,
-    release_backups,
-    repository_listings,
     takeover_orders,
     takeovers,
     volume_backups,
@@ -165,12 +163,12 @@ from .verbs import notify as notify_verbs
 from .verbs import rebuild as rebuild_verbs
 from .verbs import retirement as retirement_verbs
 from .verbs import settings as settings_verbs
+from .verbs import standby as order_verbs
 from .verbs import standby as standby_verbs
 from .verbs import steering as steering_verbs
 from .verbs import storage as storage_verbs
-from .verbs import takeover_order as order_verbs
 from .verbs import trouble as trouble_verbs
-from .verbs._exposure import EXPOSURE
+from .verbs.machine import EXPOSURE
 
 LOOK, READ, OPERATE, ENTER, ADMINISTER = Right
 
@@ -297,7 +295,7 @@ _ROWS = (
     _define(app_backup_verbs.INVENTORY, ADMINISTER, app_exports.show_inventory, is_logged=False),
     _define(app_backup_verbs.CHANGES, ADMINISTER, app_exports.show_changes, is_logged=False),
     _define(app_backup_verbs.NOTE_HISTORY, ADMINISTER, _backup_histories.note_history, is_logged=False),
-    _define(app_backup_verbs.NOTE_RELEASE_BACKUP, ADMINISTER, release_backups.note_backup, is_logged=False),
+    _define(app_backup_verbs.NOTE_RELEASE_BACKUP, ADMINISTER, app_tasks.note_backup, is_logged=False),
     _define(app_backup_verbs.READ_FILE, ADMINISTER, app_exports.read_file, is_logged=False),
     _define(app_backup_verbs.READ_LAYER, ADMINISTER, app_exports.read_layer, is_logged=False),
     _define(app_backup_verbs.READ_SECRET, ADMINISTER, app_exports.read_secret),
@@ -408,7 +406,7 @@ _ROWS = (
     _define(volume.OPERATION, LOOK, volume_operations.show),
     _define(volume.BACKUPS, ADMINISTER, volume_backups.list_backups, is_logged=False),
     _define(volume.INIT_REPOSITORY, ADMINISTER, volume_backups.initialize),
-    _define(backup_verbs.LISTINGS, LOOK, repository_listings.progress_of_caller),
+    _define(backup_verbs.LISTINGS, LOOK, volume_backups.progress_of_caller),
     _define(backup_verbs.OPEN_DUMP, ADMINISTER, volume_backups.open_dump),
     _define(backup_verbs.OPEN_FILES, ADMINISTER, volume_backups.open_files),
     _define(backup_verbs.OPEN_FILES_HERE, ADMINISTER, volume_backups.open_files_here, is_logged=False),

@@ -1,10 +1,14 @@
-"""Reports what is wrong with a voter's log and store as problems of its machine.  A part of the Raft peer."""
+"""Reports what is wrong with a voter's log and store as problems of its machine.  A part of the Raft peer.
+
+The error of a read or write that has timed out names these problems if they keep the host from writing.
+"""
 
 from __future__ import annotations
 
 from fleet.problem_codes import ProblemCode
 from kernel.problems import Problems
 
+from .messages import ReplicaError
 from .state import Replica
 
 #: Seconds after which a write to the log that has not finished is a problem.
@@ -30,3 +34,8 @@ def report_problems(problems: Problems, replica: Replica, stalled_s: float) -> N
         )
     else:
         problems.clear("quota")
+
+
+def timed_out(code: str, text: str, problems: Problems) -> ReplicaError:
+    """The error, followed by this host's problems if they keep it from writing: they are the likely cause."""
+    return ReplicaError(code, "; ".join((text, *problems.texts)) if problems.cannot_write else text)

@@ -19,8 +19,8 @@ from brain.store import StoreError, is_well_formed, refusal_of
 from kernel.mailbox import Promise
 
 from .messages import NO_LEADER, NO_SPACE, OVERLOADED, TIMED_OUT, TOO_LARGE, Forward, Propose, ReplicaError
+from .problems import timed_out
 from .state import Replica, Runtime
-from .timeouts import timed_out
 
 logger = logging.getLogger("argosy.raft")
 

@@ -17,8 +17,8 @@ from kernel.mailbox import Promise
 from kernel.task import Wait
 
 from .messages import NO_LEADER, NO_SPACE, OVERLOADED, Query, ReadIndex, ReplicaError
+from .problems import timed_out
 from .state import Replica, Runtime
-from .timeouts import timed_out
 
 #: Seconds until the leader is asked again for a read index: without an answer, and after an error.
 ASK_S = 1.0

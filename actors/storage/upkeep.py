@@ -15,7 +15,6 @@ from fleet.apps import release_history, way_back
 from fleet.apps.records import APPS, AppRecord, Phase
 from fleet.apps.remembered import REMEMBERED, Remembered
 from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VolumeOperation, key_of, name_in
-from fleet.sizes import format_size
 from fleet.storage import pressure, snapshots
 from fleet.storage.cluster import CLUSTER
 from fleet.storage.ledger import Ledger
@@ -23,6 +22,7 @@ from fleet.storage.pressure import Victim
 from fleet.storage.snapshots import SNAPSHOTS, Snapshots, VolumeSnapshot
 from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume
 from fleet.volumes.kept import Reclamation
+from fleet.wording import format_size
 from kernel._defects import report_if_defect
 from kernel.actor import Ref
 from kernel.errors import Failed

@@ -18,9 +18,9 @@ from fleet.records.units import Insight, Served
 from fleet.recovery import Found, is_start, recover
 from fleet.service import Service
 from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
-from fleet.sizes import format_size
 from fleet.unitfile.container.section import HEAL
 from fleet.unitfile.parser import secret_names
+from fleet.wording import format_size
 from kernel.actor import Timer
 
 from ._slow_checks import SlowChecks

@@ -9,7 +9,7 @@ from pathlib import Path
 from fleet.network.port import Done
 from fleet.notify.port import Message, Outcome
 from kernel.ports import Disk, DiskError, Operations
-from runners.outcomes import report
+from runners.machine.threads import report
 from runners.storage.event_archive import SqliteArchive
 
 from ..hollow_ports import HollowNetwork

@@ -28,7 +28,7 @@ from kernel.actor import Ref, handles
 from kernel.errors import Failed
 from kernel.ports import Clock
 from runners.images.layers import LayerFiles
-from runners.outcomes import report
+from runners.machine.threads import report
 from tests.sim.images.yard import SimEngine
 
 from ..cores.timeline import Loop

@@ -1,7 +1,8 @@
-"""Reads the services of a project from its Compose files, with their variables as they are written.
+"""Reads the services of a project, and their ``x-argosy.keys``, from its Compose files as they are written.
 
-Compose cannot print them that way reliably: it fails on a variable in the path of an included file, and older versions
-fill in some values. A service that is not found here, as in a remote file, counts as having nothing written.
+Compose cannot print them reliably with their variables in place: it fails on a variable in the path of an included
+file, and older versions fill in some values, or fail on many other variables. A service that is not found here, as
+in a remote file, counts as having nothing written.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from pathlib import Path
 import yaml
 
 from fleet.apps.project import ProjectError
+from fleet.compose.model import EXTENSION
 from fleet.compose.written import WrittenService
 from kernel import presence
 
@@ -120,3 +122,15 @@ def merged(value: object) -> dict[str, object]:
 def listed(value: object) -> list[object]:
     """Return a list as it is, and any other value as the only entry of one."""
     return value if isinstance(value, list) else [value]
+
+
+def written_keys(files: Iterable[Path]) -> dict[str, list[str]]:
+    """Return each service's entries in the order of the files. This follows neither ``include`` nor ``extends``."""
+    found: dict[str, list[str]] = {}
+    for file in files:
+        with suppress(OSError, yaml.YAMLError, RecursionError):
+            document = yaml.load(file.read_bytes(), yaml.BaseLoader)  # noqa: S506 - it builds no objects
+            for name, service in merged(merged(document).get("services")).items():
+                keys = merged(merged(service).get(EXTENSION)).get("keys")
+                found.setdefault(name, []).extend(key for key in listed(keys) if isinstance(key, str))
+    return found

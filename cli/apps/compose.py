@@ -41,7 +41,7 @@ from .compose_includes import Interpolate, Key, included_values
 from .compose_yaml import to_json
 from .disk import LocalDisk
 from .invocations import OVERRIDES, has_files_in_variable, invocation_of
-lazy from ._written_keys import written_keys
+lazy from ._written_services import written_keys
 
 #: The files that Compose looks for in a folder, in its order of preference.
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")

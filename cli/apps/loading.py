@@ -1,7 +1,8 @@
 """Prepares a project on the client for ``app plan`` or ``app deploy``.
 
-:func:`load` reads the project and translates it into unit files. :func:`prepare_release` pins the versions of its
-images, files and secrets, so that those files alone define the release, and uploads what the cluster lacks.
+:func:`load` reads the project and translates it into unit files that the oldest version of Argosy in the cluster
+can read. :func:`prepare_release` pins the versions of its images, files and secrets, so that those files alone
+define the release, and uploads what the cluster lacks.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from actors.operator.arguments import UnitFile
+from actors.operator.first_versions import why_off
 from actors.operator.verb import Query
 from actors.operator.verbs import app as app_verbs
 from actors.operator.verbs.app import DeployArguments
@@ -27,7 +29,7 @@ from fleet.apps.records import Provenance, Reading
 from fleet.compose.local_mounts import MissingFileError
 from fleet.unitfile.names import FILE_SUFFIXES
 from fleet.unitfile.syntax import UnitFileError
-from fleet.version import VERSION, is_older, sort_key
+from fleet.version import VERSION, Feature, is_older, sort_key
 lazy from actors.operator.verbs import ingress as ingress_verbs
 lazy from fleet.apps._owners import Handover
 lazy from fleet.unitfile.container.private_values import is_their_secret
@@ -38,8 +40,7 @@ from ..files.shipping import Shipment
 from ..images.docker import Present
 from ..images.project import fix_images
 from ..images.volumes import keep_volumes
-from ..machine_versions import machine_versions
-from ..session import USAGE, ClientSession, die, warn
+from ..session import FAILED, USAGE, ClientSession, die, warn
 from ..units.origins import commit_of
 from . import edits
 from .compose import Translator, compose_file, read_translator
@@ -345,3 +346,14 @@ def _with_images(
 def notes(project: Project) -> list[str]:
     """Return the notes and warnings of a project's translation, as lines for its plan."""
     return [note.line for note in project.notes]
+
+
+def machine_versions(session: ClientSession) -> dict[str, str]:
+    """By name of machine."""
+    return {machine.name: machine.argosy for machine in session.machines()}
+
+
+def require(session: ClientSession, feature: Feature) -> None:
+    """Exit while a feature is off.  An argument of a verb needs no such call, because it declares ``Since``."""
+    if reason := why_off([feature], session.machines()):
+        die(reason, FAILED)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from actors.operator.verbs._exposure import EXPOSURE, Exposure
+from actors.operator.verbs.machine import EXPOSURE, Exposure
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
 

@@ -10,7 +10,7 @@ import msgspec
 
 from actors.operator.verbs import image as image_verbs
 from fleet.images import names
-from fleet.sizes import format_size
+from fleet.wording import format_size
 
 from ..output import show
 from ..output.show import Answer, Table

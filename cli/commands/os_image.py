@@ -11,8 +11,8 @@ from typing import BinaryIO
 
 import click
 
-from fleet.sizes import format_size
 from fleet.unitfile import syntax
+from fleet.wording import format_size
 from host.config import name_problems
 from runners.os_image import build as image
 from runners.os_image import installer, mirrors

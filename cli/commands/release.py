@@ -14,10 +14,10 @@ import msgspec
 
 from actors.operator.command import Command
 from actors.operator.verbs import release as release_verbs
-from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from fleet.updates import ceph_change, release
 from fleet.updates.release import ReleaseError
+from fleet.wording import format_size
 from runners.slots import artefact
 
 from ..output import show

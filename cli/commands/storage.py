@@ -10,10 +10,10 @@ import msgspec
 from actors.operator.seen import Seen, picked
 from actors.operator.verbs import storage as storage_verbs
 from fleet.cluster.sites import NEAR_S
-from fleet.sizes import format_size
 from fleet.storage import distances
 from fleet.storage.cluster import Spread
 from fleet.unitfile import syntax
+from fleet.wording import format_size
 
 from ..confirmation import count_down
 from ..output import show

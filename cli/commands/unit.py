@@ -11,7 +11,7 @@ lazy from rich.markup import escape
 
 from actors.operator.command import Command
 from actors.operator.verbs import unit as unit_verbs
-from fleet.sizes import format_size
+from fleet.wording import format_size
 lazy from fleet.unitfile import parser, syntax
 lazy from runners.processes.supervisor import missing
 

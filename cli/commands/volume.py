@@ -25,10 +25,10 @@ from fleet.backups import timers as backup_timers
 from fleet.backups import volume_backups as backups
 from fleet.backups.jobs import PAUSE_S, PAUSE_S_MAX, BackupJob, Flaw
 from fleet.backups.policy import Policy, PolicyChange
-from fleet.sizes import format_size
 from fleet.storage.snapshots import is_name
 from fleet.unitfile import syntax
 from fleet.volumes import kept
+from fleet.wording import format_size
 from kernel.backups import Snapshot
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError

@@ -15,8 +15,7 @@ from ..session import FAILED, ClientSession, die, warn
 from . import peers
 from .calls import Calls
 from .links import Links
-from .server import ADDRESS, ConsoleServer
-from .tickets import Ticket
+from .server import ADDRESS, ConsoleServer, Ticket
 
 
 def listen(port: int) -> socket.socket:

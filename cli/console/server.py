@@ -1,13 +1,15 @@
 """The console's HTTP server.  Whoever it answers acts with the caller's role, so it refuses other users and sites.
 
-The kernel names the user of each connection, and the browser the site of each request.  There is no cookie.
-On request, one browser on other connections is admitted by a token.
+The kernel names the user of each connection, and the browser the site of each request. There is no cookie. On
+request, a :class:`Ticket` admits one browser whose connections the kernel does not attribute to the console's user,
+as under WSL.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+import secrets
 import socket
 from typing import cast
 
@@ -19,7 +21,6 @@ from gateway.page_calls import Reply
 
 from . import libraries, peers
 from .calls import Calls
-from .tickets import Ticket
 
 ADDRESS = "127.0.0.1"
 #: Connections of the console's own user.
@@ -150,3 +151,22 @@ def refusal(request: Request) -> str:
 
 def _text(request: Request, status: int, text: str, headers: dict[str, str] | None = None) -> None:
     request.answer(status, text.encode() + b"\n", "text/plain; charset=utf-8", {**_HEADERS, **(headers or {})})
+
+
+class Ticket:
+    """A token that works once.  It stays in the browser's history, so the page exchanges it for a secret."""
+
+    def __init__(self) -> None:
+        self.token = secrets.token_urlsafe(24)
+        self._secret = ""
+
+    def redeem(self, token: str) -> str:
+        """The secret; empty if the token is wrong or used."""
+        if self._secret or not secrets.compare_digest(token.encode(errors="replace"), self.token.encode()):
+            return ""
+        self._secret = secrets.token_urlsafe(24)
+        return self._secret
+
+    def admits(self, secret: str) -> bool:
+        """Whether a request comes from the browser that has redeemed the token."""
+        return bool(self._secret) and secrets.compare_digest(secret.encode(errors="replace"), self._secret.encode())

@@ -1,8 +1,14 @@
-"""Imports folders of the operator's disk into volumes that do not exist yet."""
+"""Imports folders of the operator's disk into volumes that do not exist yet.
+
+A folder is refused if a process of this computer is found to have one of its files open for writing, as even an
+idle database does.
+"""
 
 from __future__ import annotations
 
+import glob
 import os
+import stat
 import subprocess
 import tempfile
 import time
@@ -15,10 +21,10 @@ from typing import IO, NamedTuple
 from actors.operator.arguments import UnitFile
 from fleet.apps.project import Note, Project, scoped
 from fleet.files.sync import FIRST_MARKS
-from fleet.sizes import format_size
 from fleet.unitfile import syntax
 from fleet.unitfile.container import companions
 from fleet.unitfile.syntax import UnitFileError
+from fleet.wording import format_size
 from kernel.errors import outcome_of
 from transport.client import ClientTimeout, UnreachableError
 from transport.errors import RemoteError
@@ -33,7 +39,6 @@ from ..session import FAILED, TIMED_OUT, USAGE, ClientSession, die, warn
 lazy from ..output import volume_progress
 lazy from ._tar_owners import handed_over
 lazy from .synced import SyncedFolder
-lazy from .writers import open_for_writing
 
 #: Seconds between two questions about an import.
 POLL_S = 0.1
@@ -234,3 +239,18 @@ def _pieces(stream: IO[bytes], handover: Handover | None, size: int) -> Iterator
         yield from iter(lambda: stream.read(size), b"")
         return
     yield from handed_over(stream, handover, size)
+
+
+def open_for_writing() -> dict[tuple[int, int], str]:
+    """By device and inode, the id of such a process.  It needs Linux, and only root sees those of other users."""
+    found = {}
+    for link in glob.iglob("/proc/[0-9]*/fd/*"):
+        with suppress(OSError):
+            if os.lstat(link).st_mode & stat.S_IWUSR:  # the link has the mode of the descriptor
+                info = os.stat(link)
+                found[info.st_dev, info.st_ino] = link.split("/")[2]
+    for own_output in (1, 2):
+        with suppress(OSError):
+            info = os.fstat(own_output)
+            found.pop((info.st_dev, info.st_ino), None)
+    return found

@@ -11,10 +11,10 @@ from actors.operator.arguments import UnitFile
 from actors.operator.verbs import file as file_verbs
 from fleet.files import archive, sync
 from fleet.files.records import OWNER_BYTES_MAX, UNIT_BYTES_MAX
-from fleet.sizes import format_size
 from fleet.unitfile import names, pins
 from fleet.unitfile.files import FILE_VERSION_KEY, FILES_MAX
 from fleet.unitfile.syntax import Problem, UnitFileError
+from fleet.wording import format_size
 
 from ..session import USAGE, ClientSession, die, warn
 from .parts import with_lines

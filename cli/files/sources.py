@@ -10,7 +10,7 @@ from fleet.files import archive
 from fleet.files.archive import ARCHIVE_BYTES_MAX, ENTRIES_MAX, Entry, Kind
 from fleet.files.privacy import is_private
 from fleet.files.sync import Paths
-from fleet.sizes import format_size
+from fleet.wording import format_size
 
 _TOO_LARGE = (
     f"archive_bytes_max: a shipped file or folder has at most {format_size(ARCHIVE_BYTES_MAX)}, with its names; "

@@ -12,7 +12,7 @@ import msgspec
 from fleet.files import archive, privacy, sync
 from fleet.files.archive import ENTRIES_MAX
 from fleet.files.sync import TREE_BYTES_MAX, Kind, Node, Paths
-from fleet.sizes import format_size
+from fleet.wording import format_size
 from kernel import presence
 
 from ..units.origins import tracked_files

@@ -12,8 +12,8 @@ from actors.operator.arguments import UnitFile
 from actors.operator.verbs import image as image_verbs
 from actors.operator.verbs.image import Pull, Resolution, Resolved, Wanted
 from fleet.images import manifest, names
-from fleet.sizes import format_size
 from fleet.unitfile.secrets import registry_of
+from fleet.wording import format_size
 
 from ..session import FAILED, ClientSession, die, warn
 from . import docker, platforms

@@ -11,7 +11,7 @@ from typing import Any, cast
 import click
 from msgspec import Struct
 
-from fleet.sizes import format_size
+from fleet.wording import format_size
 lazy from actors.operator.verbs.machine import MachineRow
 
 from ..session import print_json, warn

@@ -14,11 +14,11 @@ from fleet._url_passwords import without_password
 from fleet.apps import choices
 from fleet.backups.parts import oldest_data
 from fleet.settings.model import AppSettings
-from fleet.sizes import format_size
 from fleet.steering import dns
 from fleet.troubles import losses
 from fleet.troubles.report import some
 from fleet.troubles.trouble import argosy
+from fleet.wording import format_size
 
 from ..apps.deployed import read_deployed
 from ..output import show

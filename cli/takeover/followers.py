@@ -7,8 +7,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from actors.operator.verb import Query
-from actors.operator.verbs.standby import TAKEOVER_STATUS, Lookup
-from actors.operator.verbs.takeover_order import STANDING, Standing
+from actors.operator.verbs.standby import STANDING, TAKEOVER_STATUS, Lookup, Standing
 from fleet.standby.takeover import Progress, Row
 
 from ..following import Advice, Follower, Pulse, deadline_of, going_on

@@ -10,8 +10,7 @@ from pathlib import Path
 import msgspec
 
 from actors.operator.verb import is_unknown_verb
-from actors.operator.verbs.standby import TAKEOVER_PLAN, TAKEOVER_STATUS
-from actors.operator.verbs.takeover_order import PROBE, STANDING, Standing
+from actors.operator.verbs.standby import PROBE, STANDING, TAKEOVER_PLAN, TAKEOVER_STATUS, Standing
 from fleet.standby.orders import still_answering
 from fleet.standby.takeover import Choices, Plan, Progress
 from host.recovery import probes

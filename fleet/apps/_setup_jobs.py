@@ -14,8 +14,7 @@ from typing import NamedTuple
 
 from .._graph import reachable
 from ..unitfile import names
-from ..unitfile._relations import RESTART_WITH
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import RESTART_WITH, UnitSpec
 from ..volumes import of_images, writes
 from ..wording import first_of
 from ._predecessors import predecessor

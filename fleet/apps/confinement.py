@@ -17,16 +17,14 @@ from ..files.records import owner_of
 from ..images.names import may_be_id
 from ..unit_identity import KeyRight, parse_keys
 from ..unitfile import instances, names, parser, syntax
-from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
 from ..unitfile._volumes import dumped_volume
 from ..unitfile.container.powers import written_by
 from ..unitfile.container.seal import time_zone_mounts
-from ..unitfile.container.section import ContainerSpec, named_volumes
-from ..unitfile.container.writer import Writer
+from ..unitfile.container.section import ContainerSpec, Writer, named_volumes
 from ..unitfile.dialect import Dialect, unmarked
 from ..unitfile.files import WRITABLE
 from ..unitfile.routes import password_secrets
-from ..unitfile.spec import DEFAULT_PRIORITY, UnitSpec
+from ..unitfile.spec import DEFAULT_PRIORITY, RELATIONS, SERVICE_RELATIONS, UnitSpec
 from ..unitfile.syntax import Setting
 from ..volumes import host_paths
 from .project import scoped

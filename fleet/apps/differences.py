@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 
 from ..images import names as image_names
 from ..unitfile import quoting, syntax
-from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
 from ..unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
+from ..unitfile.spec import RELATIONS, SERVICE_RELATIONS
 from ..wording import first_of
 lazy from ..unitfile.container import private_values
 lazy from .service_names import ServiceNames

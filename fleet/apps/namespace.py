@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable
 from fnmatch import fnmatchcase
 
 from ..unitfile import names, syntax
-from ..unitfile._relations import RELATIONS, SERVICE_RELATIONS
 from ..unitfile.container import companions
 from ..unitfile.keys import OLD_RELATIONS
+from ..unitfile.spec import RELATIONS, SERVICE_RELATIONS
 from ..unitfile.syntax import Setting
 from .project import ProjectError, scoped
 

@@ -18,8 +18,7 @@ from ..files.layout import synced_versions
 from ..records import RolloutKind, RolloutPhase, RolloutRecord
 from ..scheduling.dependencies import Graph, started_after
 from ..unitfile import names, parser, syntax
-from ..unitfile._relations import START_ORDER, START_REQUIRES
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import START_ORDER, START_REQUIRES, UnitSpec
 from ..unitfile.timer import TimerSpec
 from .project import ProjectError
 from .records import UNITS_MAX, Change, Contents, Part

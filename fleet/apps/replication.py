@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from ..records import StorageChoice
-from ..sizes import format_size
 from ..storage.ledger import Ledger, first_size
 from ..storage.volumes import ReplicatedVolume
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import Volumes
+from ..wording import format_size
 from . import storage_choices as choices
 from .project import scoped
 

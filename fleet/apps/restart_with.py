@@ -10,8 +10,7 @@ import re
 from collections.abc import Mapping
 
 from ..unitfile import dialect, names, parser
-from ..unitfile._relations import RESTART_WITH
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import RESTART_WITH, UnitSpec
 
 
 def stamped(texts: Mapping[str, str], services: Mapping[str, UnitSpec]) -> dict[str, str]:

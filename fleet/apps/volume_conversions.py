@@ -8,13 +8,13 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from ..records import StorageChoice, VolumeOperation
-from ..sizes import format_size
 from ..storage import snapshots
 from ..storage.ledger import Ledger, needed_for
 from ..storage.volumes import ReplicatedVolume, VolumeState
 from ..unitfile._volumes import STATE_ROOT
 from ..volumes import kept
 from ..volumes.operations import CHECKING, DONE, FAILED, holds
+from ..wording import format_size
 from . import storage_choices as choices
 
 

@@ -1,7 +1,7 @@
 """Backups of volumes with restic(1): their repositories, and the units that make them.  Pure.
 
-A backup is a unit like any other: a timer starts it, its log says what it did, and it follows
-the volume to another machine.
+A backup is a unit like any other: a timer starts it, its log says what it did, and it follows the volume to another
+machine. For the kinds of repositories that Argosy cannot reach, this module says what to use instead.
 """
 
 from __future__ import annotations
@@ -333,3 +333,17 @@ def _shell(script: str) -> str:
     """The command line that runs a script, whose line breaks count as spaces."""
     lines = script.replace("$", "$$").replace("%", "%%").split("\n")
     return "/bin/sh -c '" + " \\\n".join(map(str.lstrip, lines)) + "'"  # the dialects differ about indentation
+
+
+def about_missing_credentials(address: str) -> str:
+    """Return what to use in place of a kind of repository whose credentials Argosy does not pass to restic."""
+    kind, _, place = address.partition(":")
+    if kind == "b2":
+        return (
+            f"Argosy reaches Backblaze B2 through its S3 endpoint: use s3:https://s3.REGION.backblazeb2.com/"
+            f"{re.sub(':/?', '/', place, count=1)}, with the key's ID in the secret s3-access-key-id, and the "
+            "application key in s3-secret-access-key"
+        )
+    if kind in ("azure", "gs", "swift"):
+        return f"Argosy has no secrets for {kind}: addresses; use the provider's S3 endpoint, or an rclone: address"
+    return ""

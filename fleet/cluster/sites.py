@@ -1,8 +1,11 @@
-"""Sites: groups of machines that can be lost together, such as a data centre or a cloud's zone."""
+"""Sites: groups of machines that can be lost together, such as a data centre or a cloud's zone.
+
+Machines without a site count as one site, so the advice to label them comes before any advice to add servers.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 SITE_LABEL = "site"
 PROVIDER_LABEL = "provider"
@@ -40,3 +43,11 @@ def is_vague(labels: Mapping[str, str]) -> bool:
 def describe_site(site: str) -> str:
     """Return the words for a site in a message."""
     return "the unlabelled site" if site == UNLABELLED else f"site {site}"
+
+
+def label_advice(names: Iterable[str]) -> tuple[str, str]:
+    """Return the remedy and the command for these machines, which have no site."""
+    commands = (f"argosy machine metadata {name} {SITE_LABEL}=SITE" for name in sorted(names))
+    return "Machines without a site count as one site. First label each with the site that it is in", " && ".join(
+        commands
+    )

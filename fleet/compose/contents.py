@@ -7,9 +7,9 @@ import re
 
 from ..apps.project import scoped
 from ..files.archive import ARCHIVE_BYTES_MAX
-from ..sizes import format_size
 from ..unitfile import secrets
 from ..unitfile.files import SYNCED, WRITABLE
+from ..wording import format_size
 from . import private_keys
 from .context import Context, Unit
 from .model import Content, Grant

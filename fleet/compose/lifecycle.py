@@ -8,9 +8,9 @@ from collections.abc import Collection
 
 from ..records import RolloutPolicy
 from ..unitfile import syntax
-from ..unitfile._relations import RESTART_WITH, SERVES_WITHOUT, START_AFTER, START_REQUIRES
 from ..unitfile._update_policy import PARALLEL_MAX
 from ..unitfile.container import compose_starts
+from ..unitfile.spec import RESTART_WITH, SERVES_WITHOUT, START_AFTER, START_REQUIRES
 from .context import COMPLETED, HEALTHY, Context, Unit
 from .model import EXTENSION, Dependency, Health, RestartPolicy
 from .process import Hider

@@ -46,7 +46,7 @@ class Server(NamedTuple):
     is_lost: bool = False
     #: it takes the place of the instance's usual server under another name, and does not share its checks
     is_substitute: bool = False
-    #: its share of the requests; see ``nearness.py``
+    #: its share of the requests; see ``table.py``
     weight: int = 1
     #: it gets connections only while all other servers are down
     is_backup: bool = False

@@ -1,8 +1,12 @@
-"""The servers of each route, kept up to date from single changes of routes and endpoints."""
+"""The servers of each route, kept up to date from single changes of routes and endpoints.
+
+Near instances are preferred, in ways that let HAProxy fall back on distant ones without the host's help.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
 from itertools import takewhile
 
 from sortedcontainers import SortedList
@@ -11,12 +15,28 @@ from kernel.host_port import is_loopback
 
 from ..cluster.geography import Geography
 from ..records import EndpointRecord
-from ..unitfile.ingress.routes import DISCARD_PORT
+from ..unitfile.ingress.routes import DISCARD_PORT, is_stream
 from . import offers
-from .nearness import prefer_near
 from .proxy import Server, short_digest
 from .records import RouteRecord
 from .servers import target
+
+#: HAProxy's highest weight. Distant instances keep the lowest that still takes requests.
+NEAR_WEIGHT = 256
+
+
+def prefer_near(route: str, servers: frozenset[Server], distant: AbstractSet[Server]) -> frozenset[Server]:
+    """Return the servers of a route, changed so that the ``distant`` ones are spared.
+
+    An HTTP route uses weights, because its backup server is the waiting room. A TCP route uses backups, because
+    ``leastconn`` chooses an idle server whatever its weight.
+    """
+    near = servers - distant
+    if not near or not distant:
+        return servers
+    if is_stream(route):
+        return near.union(server._replace(is_backup=True) for server in distant)
+    return frozenset(server._replace(weight=NEAR_WEIGHT) for server in near).union(distant)
 
 
 def instance_id(endpoint_key: bytes) -> str:

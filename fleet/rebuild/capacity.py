@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from ..programs import HAPROXY, LEGO
-from ..sizes import format_size
 from ..storage.cluster import OVERHEAD_BYTES, USABLE_SHARE
 from ..storage.membership import DEFAULT_SIZE_MAX, GIB, SIZE_MIN, SPARE_BYTES
 from ..storage.volumes import DEFAULT_SIZE
+from ..wording import format_size
 
 
 class NewMachine(Struct, frozen=True):

@@ -13,10 +13,10 @@ from ..scheduling import placement
 from ..scheduling import volume_homes as homes
 from ..scheduling import volume_plans as plans
 from ..scheduling.placement import Candidate, Placements
-from ..sizes import format_size
 from ..troubles.report import some
 from ..troubles.trouble import argosy
 from ..unitfile.spec import UnitSpec
+from ..wording import format_size
 from .records import Blocker, VolumeMove
 
 #: The most machines on which the move of one volume is tried, and the most refusals that a message quotes.

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from ..ingress.records import UNIT as _INGRESS
 from ..network import attachments
 from ..records.units import Sequel
-from ..sizes import format_size
 from ..storage.daemons import STORAGE_UNITS
 from ..unitfile.container import devices
 from ..unitfile.globs import matching
@@ -20,6 +19,7 @@ from ..unitfile.host_ports import HostPort, first_conflict, fixed_ports
 from ..unitfile.native import needs_systemd
 from ..unitfile.spec import UnitSpec
 from ..volumes.usage import Volumes
+from ..wording import format_size
 from . import platforms
 from ._machine_condition import condition_refusal
 from ._placement_state import Candidate, Placements, template_of

@@ -15,8 +15,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from ..records import Desired, StateRecord, UnitRecord
 from ..unitfile import names
-from ..unitfile._relations import RESTART_WITH, START_ORDER
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import RESTART_WITH, START_ORDER, UnitSpec
 from .components import components
 
 #: Keys whose units are started with the unit.

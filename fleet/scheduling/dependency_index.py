@@ -11,8 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 
 from ..unitfile import names
-from ..unitfile._relations import RESTART_WITH, SERVICE_RELATIONS
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import RESTART_WITH, SERVICE_RELATIONS, UnitSpec
 from .dependencies import Graph, started_after
 from .edges import Edges
 from .specs import Specs

@@ -7,7 +7,7 @@ from collections.abc import Set as AbstractSet
 
 from ..cluster.failure_domains import Domain
 from ..records import Record
-from ..sizes import format_size
+from ..wording import format_size
 from .footprints import service_of
 from .placement import Placements, brake
 

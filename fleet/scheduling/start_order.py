@@ -8,8 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from ..unitfile._relations import START_ORDER, START_REQUIRES
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import START_ORDER, START_REQUIRES, UnitSpec
 from .dependencies import Hold, Phase
 
 #: The phases from which a unit may come up without a command, the most promising first.

@@ -19,8 +19,8 @@ from .._url_passwords import without_password
 from ..backups import catalog
 from ..backups import volume_backups as backups
 from ..records import VolumeOperation, VolumePhase
-from ..sizes import format_size
 from ..volumes.usage import contains
+from ..wording import format_size
 from .records import Lack, Source
 
 #: The snapshots of each repository by its address, or why it cannot be read.

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from ..sizes import format_size
 from ..unitfile.volume_storage import SIZE_MAX
+from ..wording import format_size
 from .cluster import StorageCluster
 from .snapshots import Snapshots, VolumeSnapshot
 from .volumes import DEFAULT_SIZE, ReplicatedVolume, VolumeUsage, creation_refusal, free_room

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from ..cluster._label_advice import label_advice
+from ..cluster.sites import label_advice
 from .cluster import COPIES, Member, Spread, StorageCluster
 from .status import StorageStatus
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from ..sizes import format_size
+from ..wording import format_size
 from . import distances, monitors, spread
 from .cluster import Distance, Member, Phase, StorageCluster
 from .daemons import DISK_ROLE, MONITOR_ROLE

@@ -10,7 +10,7 @@ from collections.abc import Container, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from ..sizes import format_size
+from ..wording import format_size
 from .ledger import Ledger
 from .snapshots import BACKUP, RESTORE, Snapshots, VolumeSnapshot, precious
 from .status import StorageStatus

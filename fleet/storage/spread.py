@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec.structs import replace
 
 from ..cluster.sites import PROVIDER_LABEL, provider_of, site_of
-from ..sizes import format_size
+from ..wording import format_size
 from .cluster import COPIES, Member, Phase, Spread, StorageCluster
 from .server_port import Survey
 from .status import StorageStatus

@@ -14,7 +14,7 @@ from enum import StrEnum
 from kernel.replicated import Kind, Stored, lineage
 
 from ..records import Record
-from ..sizes import format_size
+from ..wording import format_size
 from .cluster import STORAGE, StorageCluster
 from .snapshots import Snapshots
 

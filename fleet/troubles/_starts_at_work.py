@@ -8,8 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from ..scheduling.dependencies import started_after
-from ..unitfile._relations import SERVES_WITHOUT
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import SERVES_WITHOUT, UnitSpec
 from ..volumes import databases
 from .report import some
 

@@ -12,11 +12,10 @@ from ..cluster._standby import heirs
 from ..cluster.voters import FIRST_VOTERS
 from ..problem_codes import ProblemCode
 from ..records import MachineRecord, Role
-from ..sizes import format_size
 from ..updates import drift
 from ..version import is_older
 from ..window import may_share
-from ..wording import counted
+from ..wording import counted, format_size
 from .broken_paths import REPAIR_LINK, REPAIR_LINK_OF_VOTERS
 from .equipment import NEW_MACHINE, NO_EQUIPMENT, OPEN_PORTS, Equipment
 from .machines import INSTALL_PACKAGE, REGAIN_QUORUM, RESTART_HOST, TAKE_OVER, takeover_remedy

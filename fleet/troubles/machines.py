@@ -1,4 +1,7 @@
-"""The troubles of machines, and of the store and the reboot lock that they share."""
+"""The troubles of machines, and of the store and the reboot lock that they share.
+
+A volume or a host path that has disappeared from a machine counts as a problem of that machine.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,6 @@ from ..problem_codes import ProblemCode
 from ..records import Orders
 from ..volumes import missing_paths, presence
 from . import broken_paths
-from .missing_volumes import missing, missing_path
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 
 #: The share of a disk, of memory, or of the store's quota, from which it is nearly full.
@@ -273,4 +275,40 @@ def lock_overdue(group: str, holder: str, why: str, since: float) -> Trouble:
         remedy=f"If {holder} is healthy or permanently lost, release the lock",
         fix=argosy("lock", "release", "--group", group, "--force", "--", holder),
         details=argosy("lock", "status", "--group", group),
+    )
+
+
+def missing(machine: str, name: str, volume: str) -> Trouble:
+    """``machine`` and ``name``: the id and the name of the machine that reports it."""
+    forget = argosy("volume", "forget", volume, name)
+    return Trouble(
+        id=id_of(Kind.MACHINE_PROBLEM, machine, "volume-missing", volume),
+        kind=Kind.MACHINE_PROBLEM,
+        severity=Severity.CRITICAL,
+        subject=Subject.VOLUME,
+        name=volume,
+        machine=name,
+        summary=f"the volume {volume} has disappeared from {name}",
+        reason="it was deleted outside Argosy, or its disk is not mounted, or a restore with --in-place is unfinished; "
+        "its units do not start without it",
+        remedy=f"Put the data back, or run '{forget}' to start with an empty volume. To restore a backup",
+        fix=argosy("volume", "restore", volume),
+        details=argosy("volume", "show", volume),
+    )
+
+
+def missing_path(machine: str, name: str, path: str) -> Trouble:
+    """A service waits for a host path.  ``machine`` and ``name`` are the id and the name of its machine."""
+    return Trouble(
+        id=id_of(Kind.MACHINE_PROBLEM, machine, "path-missing", path),
+        kind=Kind.MACHINE_PROBLEM,
+        severity=Severity.CRITICAL,
+        subject=Subject.MACHINE,
+        name=name,
+        machine=name,
+        summary=f"the host path {path} is missing on {name}",
+        reason="it held data, and its disk is not mounted or it was deleted; its services wait for it",
+        remedy="Mount the disk or put the data back, and they start by themselves. To start them empty on purpose",
+        fix=argosy("volume", "forget", path, name),
+        details=argosy("machine", "show", name),
     )

@@ -1,4 +1,8 @@
-"""The findings about data that a unit has left on another machine."""
+"""The findings about old copies of a volume's data.
+
+A unit may have left such a copy on another machine. A copy that was kept from before a restore is reported when it
+had to be deleted early to make room.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from ..records import FormerVolume, VolumeOperation
 from ..volumes import kept
+from ..volumes.kept import Reclaimed
 from .report import Check, Problem, some
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of
 from .units import Copy
@@ -56,4 +61,25 @@ def about_returned(copies: Iterable[tuple[str, str]]) -> Iterator[str]:
         yield (
             f"{machine} keeps data from before it rejoined in {some(sorted(volumes))}; "
             "'argosy volume forget --delete NAME' deletes such a copy"
+        )
+
+
+#: Seconds for which it is reported.
+SHOWN_S = 86400.0
+
+
+def of_reclaimed(record: Reclaimed, now: float) -> Iterator[Trouble]:
+    """One for each recent deletion."""
+    for one in (one for one in record.entries if now < one.time + SHOWN_S):
+        yield Trouble(
+            id=id_of(Kind.VOLUME_FULL, one.volume, one.label),
+            kind=Kind.VOLUME_FULL,
+            severity=Severity.WARNING,
+            subject=Subject.VOLUME,
+            name=one.volume,
+            summary=f"the data that {one.volume} had before a restore ({one.label}) was deleted early",
+            reason=one.reason,
+            since=one.time,
+            remedy="That restore can no longer be undone. Add disk space, or delete other data; to see what is left",
+            fix=argosy("volume", "snapshots", one.volume),
         )

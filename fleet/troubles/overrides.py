@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from ..memory_settings import NO_SETTINGS, MemorySettings
 from ..sessions import PageRequest
-from ..sizes import format_size
+from ..wording import format_size
 
 #: The value of ``healthcheck.test``.
 Test = tuple[str, ...]

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Literal
 
-from ..cluster._label_advice import label_advice
 from ..cluster._quorum import Votes
 from ..cluster.failure_domains import Domain, Level
-from ..cluster.sites import UNLABELLED
+from ..cluster.sites import UNLABELLED, label_advice
 from ..cluster.vote_spread import VoteSpread
 from ..cluster.voters import VOTERS_ACCEPTED
 from ..unitfile.limits import shortened

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from ..sizes import format_size
 from ..storage import distances, notices, spread
 from ..storage.cluster import COPIES_MIN, Member, StorageCluster
 from ..storage.ledger import Ledger
 from ..storage.status import Health, Notice, StorageStatus
+from ..wording import format_size
 from .equipment import Equipment
 from .machines import NEARLY_FULL
 from .trouble import Kind, Severity, Subject, Trouble, argosy, id_of

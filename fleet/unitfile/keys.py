@@ -23,11 +23,19 @@ from . import (
     values,
     volume_storage,
 )
-from ._relations import RELATIONS, RESTART_WITH, SERVES_WITHOUT, SERVICE_RELATIONS, START_AFTER, START_REQUIRES
 from ._update_policy import policy
 from .draft import Draft
 from .quoting import Backslash
-from .spec import DIRECTORY_ROOTS, UnitSpec
+from .spec import (
+    DIRECTORY_ROOTS,
+    RELATIONS,
+    RESTART_WITH,
+    SERVES_WITHOUT,
+    SERVICE_RELATIONS,
+    START_AFTER,
+    START_REQUIRES,
+    UnitSpec,
+)
 from .values import LIMITS, integer
 
 #: Sets a value in the spec; raises ``ValueError``.

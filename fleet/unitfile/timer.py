@@ -13,10 +13,10 @@ from typing import Any
 
 from ..records import TimerRecord
 from . import conditions, ignored, names, syntax
-from ._relations import RELATIONS
 from .calendar import Calendar, parse
 from .draft import Draft
 from .keys import OLD_RELATIONS, START_LIMITS
+from .spec import RELATIONS
 
 #: Keys of systemd that have no effect here, with the reason.
 IGNORED = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..sizes import format_size
+from ..wording import format_size
 from . import syntax
 
 KINDS = ("block", "shared", "local")

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from .._url_passwords import without_password
 from ..records import VolumeOperation, VolumePhase
-from ..sizes import format_size
+from ..wording import format_size
 
 #: The end of a refusal for lack of room.
 ADVICE = "; --in-place empties the volume first, and needs no room for a second copy"

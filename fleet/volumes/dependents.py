@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from ..unitfile._relations import SERVICE_RELATIONS
-from ..unitfile.spec import UnitSpec
+from ..unitfile.spec import SERVICE_RELATIONS, UnitSpec
 
 #: The most dependents that one restore restarts; they change in its last transaction.
 DEPENDENTS_MAX = 60

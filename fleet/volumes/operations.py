@@ -46,8 +46,8 @@ from enum import Enum
 from msgspec.structs import replace
 
 from ..records import VOLUME_UNITS_MAX, VolumeCopy, VolumeOperation, VolumePhase
-from ..sizes import format_size
 from ..storage import snapshots
+from ..wording import format_size
 from . import _emptying, host_paths, old_copies
 from .usage import contains
 

@@ -18,8 +18,8 @@ from actors.standby.first_writes import first_writes
 from brain import commands
 from brain.store import Store
 from fleet.cluster.lineage import LostMachine
-from fleet.sizes import format_size
 from fleet.standby.orders import VALID_S, Order, Orders, still_answering
+from fleet.wording import format_size
 from kernel import presence
 from kernel._defects import report_if_defect
 from kernel.atomic_file import sync_directory

@@ -20,7 +20,7 @@ from fleet.backups import notes as backup_notes
 from fleet.backups.catalog import IMAGE
 from fleet.backups.jobs import Flaw
 from fleet.backups.notes import NOTE, WHOLE, Fact, Outcome, Part, fact_tags
-from fleet.sizes import format_size
+from fleet.wording import format_size
 from kernel.backups import Snapshot
 from kernel.one_line import joined
 from kernel.ports import VolumeError

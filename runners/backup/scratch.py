@@ -15,7 +15,7 @@ from uuid import uuid4
 from fleet import _disk_limits
 from fleet.backups.jobs import NotCaptured, Unsafe
 from fleet.backups.volume_backups import STAGING_PREFIX
-from fleet.sizes import format_size
+from fleet.wording import format_size
 
 from ..volumes.copy_shelf import Shelf
 from ..volumes.paths import VolumeDirectory, open_folder, path_of, remove_entry

@@ -14,7 +14,7 @@ from fleet.figures.port import Measurement, Target
 from fleet.figures.series import Grid, Part, Row, Subject
 from kernel.errors import Failed
 
-from ..outcomes import report
+from ..machine.threads import report
 from .archive import Archive
 from .disks import DiskReader
 from .machine import MachineReader

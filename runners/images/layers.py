@@ -19,7 +19,7 @@ from weakref import WeakValueDictionary
 
 from fleet.images import names
 from fleet.images.port import Layers, Survey
-from fleet.sizes import format_size
+from fleet.wording import format_size
 from kernel.errors import BadRequest, CodedError, Failed
 
 from .compressed import CompressedPieces

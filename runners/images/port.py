@@ -10,11 +10,11 @@ from pathlib import Path
 from weakref import WeakValueDictionary
 
 from fleet.images.port import Done, Download, Images
-from fleet.sizes import format_size
+from fleet.wording import format_size
 from kernel.errors import Failed
 
 from ..containers.engine import Engine
-from ..outcomes import report
+from ..machine.threads import report
 from .endpoint import Endpoint
 from .layers import LayerFiles
 from .pulled import PulledImages

@@ -1,4 +1,4 @@
-"""Runs blocking work that may never end."""
+"""Runs the blocking work of ports on threads, and passes its result or its error to a callback."""
 
 from __future__ import annotations
 
@@ -18,3 +18,13 @@ def call_in_thread[T](name: str, work: Callable[[], T], done: Callable[[T | None
             done(value, None)
 
     threading.Thread(target=run, name=name, daemon=True).start()
+
+
+def report[T](work: Callable[[], T], done: Callable[[T | None, BaseException | None], None]) -> None:
+    """Do the work, and pass ``done`` its result or its error."""
+    try:
+        result = work()
+    except Exception as error:
+        done(None, error)
+    else:
+        done(result, None)

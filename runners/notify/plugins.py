@@ -1,7 +1,9 @@
 """Calls a plugin of apprise, and explains its failure without quoting it.
 
-Apprise's log and its exceptions contain URLs, tokens and the answers of servers.  They are only matched against known
-causes here, and never passed on.
+Usual spellings of URLs that apprise would misread or reject are rewritten first.
+
+Apprise's log and its exceptions contain URLs, tokens and the answers of servers. They are only matched against
+known causes here, and never passed on.
 """
 
 from __future__ import annotations
@@ -17,8 +19,6 @@ lazy from apprise import Apprise, AppriseAsset, AppriseAttachment
 from fleet.notify.messages import TITLE_CHARS_MAX
 from fleet.notify.port import Message, Outcome
 from fleet.notify.services import LOCAL_PLUGINS, SERVICES, Service, service_of
-
-from .spellings import for_apprise
 
 #: Seconds to wait for a connection, and for each answer, unless the URL says otherwise.
 CONNECT_S = 10
@@ -181,3 +181,24 @@ def _explain(log: str, has_several_recipients: bool) -> Outcome:
         unknown = Outcome("the server has not confirmed the message", may_have_arrived=True)
         outcome = known_cause(log) or unknown
     return Outcome(outcome.error, outcome.may_have_arrived or (has_several_recipients and status is not None))
+
+
+_URL = re.compile(r"(?P<scheme>[^:]*://)(?P<authority>[^/?]*)(?P<path>[^?]*)\??(?P<query>.*)")
+
+
+def for_apprise(url: str, service: Service) -> str:
+    """Return the URL as apprise expects it."""
+    parts = _URL.fullmatch(url)
+    if parts is None:
+        return url
+    login, _, host = parts["authority"].rpartition("@")
+    if service.name == "mail" and "@" in login:  # Many providers' user names are addresses.
+        return f"{parts['scheme']}{login.replace('@', '%40')}@{host}{url[parts.end('authority') :]}"
+    if service.name == "discord":
+        return re.sub(r"(?<=[?&])thread_id=", "thread=", url)
+    options = {option.partition("=")[0].lower() for option in parts["query"].split("&")}
+    # Without a path, apprise takes the host for a topic of the public server. No topic has a dot or a port.
+    is_server = ("." in host or ":" in host) and host.lower() != "ntfy.sh"
+    if service.name == "ntfy" and is_server and "to" in options and "mode" not in options:
+        return f"{url}&mode=private"
+    return url

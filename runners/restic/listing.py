@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from fleet.backups.repository_addresses import about_missing_credentials
+from fleet.backups.volume_backups import about_missing_credentials
 from kernel.ports import VolumeError
 
 from ..volumes import traffic

@@ -10,9 +10,8 @@ import signal
 import stat
 from typing import NoReturn
 
-from .binds import bind_folders
 from .groups import Group
-from .resolver import use_resolv_conf
+from .resolver import bind_folders, use_resolv_conf
 
 #: Exit statuses of a process that could not be set up (systemd.exec(5)).
 CHDIR = 200

@@ -1,4 +1,8 @@
-"""Gives a process its own /etc/resolv.conf, between fork and exec; the machine's stays as it is."""
+"""Mounts files and folders for a process in a mount namespace of its own, between fork and exec.
+
+The process can get its own /etc/resolv.conf, while the machine's stays as it is. It can also get replicated volumes
+as its state directories.
+"""
 
 import ctypes
 import os
@@ -57,3 +61,20 @@ def _mount_point_of(path: str) -> str:
     while path != "/" and path not in points:
         path = os.path.dirname(path)
     return path
+
+
+MS_REC = 1 << 14
+
+
+def bind_folders(libc: ctypes.CDLL, binds: list) -> None:
+    """Mount each folder at its path, in a mount namespace that passes nothing to the machine; raises ``OSError``."""
+
+    def call(result: int, path: str) -> None:
+        if result:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
+
+    call(libc.unshare(CLONE_NEWNS), "/")
+    call(libc.mount(b"", b"/", None, ctypes.c_ulong(MS_REC | MS_SLAVE), None), "/")
+    for folder, path in binds:
+        os.makedirs(path, exist_ok=True)
+        call(libc.mount(os.fsencode(folder), os.fsencode(path), None, ctypes.c_ulong(MS_BIND), None), path)

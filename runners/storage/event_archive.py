@@ -21,7 +21,7 @@ from msgspec.structs import astuple, replace
 from fleet.events.port import ArchiveError, EventArchive, Found, Head, Stretch
 from fleet.events.rows import COMMAND, KEPT_S, EventRow, Level, Loss, Selection, Why, template_of
 
-from ..outcomes import report
+from ..machine.threads import report
 from .disk import RESERVE_BYTES
 
 # ruff: noqa: S608 - statements are made of constants and integers; all other values are parameters

@@ -26,9 +26,9 @@ from uuid import uuid4
 
 from fleet.backups import volume_backups as backups
 from fleet.backups.staging_names import PATTERNS
-from fleet.sizes import format_size
 from fleet.unitfile._volumes import STATE_ROOT
 from fleet.volumes import presence
+from fleet.wording import format_size
 from kernel.backups import ListingProgress, Repository, Snapshot
 from kernel.findings import Findings, Question
 from kernel.ports import Room, Space, VolumeError

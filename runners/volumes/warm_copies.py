@@ -14,7 +14,7 @@ from uuid import uuid4
 
 from msgspec.structs import replace
 
-from fleet.sizes import format_size
+from fleet.wording import format_size
 from kernel.backups import Repository, Snapshot
 from kernel.ports import NoRoomForCopy, VolumeError
 from kernel.warm_copies import WarmCopies, WarmCopy

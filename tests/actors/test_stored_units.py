@@ -11,7 +11,7 @@ from brain.store import Item
 from fleet.records import UNITS, key_of
 from fleet.scheduling import dependencies
 from fleet.unitfile import dialect, parser
-from fleet.unitfile._relations import RELATIONS, SERVICE_RELATIONS
+from fleet.unitfile.spec import RELATIONS, SERVICE_RELATIONS
 
 CONTAINER = "[Container]\nImage=web:1\nNetwork=app{0}.network\nNetworkAlias=web\n[Network app{0}.network]\n"
 ALIASED = "[Service]\nExecStart=/bin/web\n[Install]\nAlias=other{0}.service\n"

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from actors.operator.verb import unknown_verb
-from actors.operator.verbs.takeover_order import Standing
+from actors.operator.verbs.standby import Standing
 from cli.commands.recovery import cluster_takeover
 from cli.session import ClientSession
 from cli.takeover import report, standby, steps

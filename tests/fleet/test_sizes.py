@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.sizes import format_size
+from fleet.wording import format_size
 
 
 @pytest.mark.parametrize(

@@ -57,10 +57,10 @@ from fleet.troubles import (
     unpatched,
 )
 from fleet.troubles.links import Reading
-from fleet.troubles.postponed_reboots import postponed
 from fleet.troubles.report import CHECK_OF, Check, Findings, Outcome
 from fleet.troubles.trouble import Kind, Severity, Troubles
 from fleet.troubles.units import Copy
+from fleet.troubles.unpatched import postponed
 from fleet.unitfile import parser
 from fleet.updates.rounds import RebootRound
 

@@ -7,15 +7,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from host import system_check
+from host import self_check
 from runners.slots import verity
 
 
 def test_damage_is_reported_once_and_a_failed_check_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
     is_damaged, problems = Mock(side_effect=[False, OSError("no dmsetup"), True]), Mock()
-    monkeypatch.setattr(system_check, "SYSTEM_CHECK_S", 0)
+    monkeypatch.setattr(self_check, "SYSTEM_CHECK_S", 0)
     monkeypatch.setattr(verity, "is_damaged", is_damaged)
-    check = system_check.SystemCheck()
+    check = self_check.SystemCheck()
     asyncio.run(check.run(problems))
     assert (check.is_damaged, is_damaged.call_count) == (True, 3)
     [report] = problems.report.call_args_list

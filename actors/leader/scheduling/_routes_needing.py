@@ -8,9 +8,8 @@ from typing import NamedTuple
 from fleet.apps.differences import other_form
 from fleet.ingress.records import ROUTES, RouteRecord
 from fleet.records import UNITS, Desired, key_of, name_in
-from fleet.unitfile._relations import SERVES_WITHOUT
 from fleet.unitfile.ingress.routes import is_stream
-from fleet.unitfile.spec import UnitSpec
+from fleet.unitfile.spec import SERVES_WITHOUT, UnitSpec
 from fleet.volumes import databases
 
 from ...replica.window import scan

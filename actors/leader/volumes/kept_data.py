@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable
 from brain import commands
 from brain.store import Store
 from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
-from fleet.sizes import format_size
 from fleet.volumes import kept
 from fleet.volumes.kept import RECLAIMED, Kept, Reclaimed, Reclamation
+from fleet.wording import format_size
 from kernel._defects import report_if_defect
 from kernel.errors import code_of
 from kernel.ports import VolumeError

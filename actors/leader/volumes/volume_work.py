@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from fleet.apps import volume_conversions as conversions
 from fleet.backups import volume_backups as backups
 from fleet.records import VolumeOperation, VolumePhase
-from fleet.sizes import format_size
 from fleet.storage.ledger import Ledger
 from fleet.volumes import _emptying, kept
 from fleet.volumes.operations import Work, adopts_copy, is_in_place
+from fleet.wording import format_size
 from kernel._defects import report_if_defect
 from kernel.backups import Repository, Snapshot
 from kernel.errors import code_of

@@ -8,8 +8,8 @@ from brain.store import Store
 from fleet.apps.project import scoped
 from fleet.files.records import ARCHIVES, UNIT_BYTES_MAX, ArchiveRecord, owner_of, piece_key
 from fleet.records import SECRETS, key_of
-from fleet.sizes import format_size
 from fleet.unitfile import pins
+from fleet.wording import format_size
 from kernel.errors import BadRequest, Failed
 
 from ...pace import Pace

@@ -1,4 +1,7 @@
-"""Adds to each trouble what no single record shows: whether it is planned, and the sites that it concerns."""
+"""Adds to each trouble what no single record shows: whether it is planned, and the sites that it concerns.
+
+It also remembers since when the replicated storage has accepted no writes, which its stored status does not say.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from fleet.apps.records import APPS, AppRecord
 from fleet.ingress.claims import claims_of
 from fleet.records import ROLLOUTS, RolloutRecord
 from fleet.storage.cluster import CLUSTER, Phase
-from fleet.storage.status import STATUS
+from fleet.storage.status import STATUS, Health
 from fleet.troubles import ingress, planned
 from fleet.troubles.report import NAMES_MAX
 from fleet.troubles.trouble import Kind, Subject, Trouble
@@ -22,12 +25,35 @@ from ...storage.access import cluster_of, status_of
 from .._state.app_records import contents, unit_states
 from ..call import Call
 from ..fleet_mirror import FleetMirror
-from ._blocked_writes import BlockedWrites
 from .displacements import Origins, volume_excuses
 from .examiner import Examiner
 from .held_applications import newest_contents
 from .serviced_machines import ServicedMachines
 from .takeovers import with_takeover
+
+
+class BlockedWrites:
+    """Follows the storage's status. Get it from :meth:`FleetMirror.index`."""
+
+    def __init__(self, fleet: FleetMirror) -> None:
+        self._fleet = fleet
+        self._since: float | None = None
+
+    def changed(self, prefix: bytes, key: bytes) -> None:
+        """Ignore a change, because each question reads the status again."""
+
+    def reset(self) -> None:
+        """Keep what was seen when the mirrors are reloaded."""
+
+    def since(self) -> float | None:
+        """Return when this host was first asked during the present blockage, or None if writes go on."""
+        status = status_of(self._fleet.items(STATUS).get(STATUS))
+        if status.health not in (Health.BLOCKED, Health.UNKNOWN) or not status.members:
+            self._since = None
+        elif self._since is None:
+            self._since = self._fleet.wall()
+        return self._since
+
 
 #: The most units of a route that are searched for one that a drain has displaced.
 _SERVERS_MAX = 50

@@ -24,8 +24,8 @@ from .._state.repositories import is_scheduled
 from .._state.secrets import backup_password
 from ..call import Call
 from . import equipment, survival
-from .image_machines import boots_image
 from .precautions import Services
+from .system_releases import boots_image
 
 _PASSWORD = key_of(SECRETS, backups.PASSWORD)
 

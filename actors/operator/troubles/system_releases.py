@@ -1,4 +1,7 @@
-"""Finds system releases that are halted, blocked or old; see ``fleet/troubles/unpatched.py``."""
+"""Finds system releases that are halted, blocked or old, and tells which machines boot Argosy's system image.
+
+See ``fleet/troubles/unpatched.py`` for the rules.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ from ...leader.updates.reboots import policy_of
 from ...pace import Pace
 from ...update.releases import release_key
 from ..call import Call
-from .image_machines import boots_image
+from ..fleet_mirror import FleetMirror
 
 
 async def of_rollouts(call: Call) -> list[Trouble]:
@@ -116,3 +119,9 @@ def _has_undated_image(call: Call, machine: str) -> bool:
     record = call.fleet.find(MachineRecord, MACHINES, machine)
     is_dated = record is not None and record.distribution is not None and record.distribution.packages_date > 0
     return not is_dated and boots_image(call.fleet, machine)
+
+
+def boots_image(fleet: FleetMirror, machine: str) -> bool:
+    """Return whether a machine boots the image."""
+    record = fleet.find(MachineRecord, MACHINES, machine)
+    return record is not None and record.distribution is not None and record.distribution.is_image

@@ -6,8 +6,8 @@ from collections import defaultdict
 
 from fleet.records import MACHINES, ORDERS, UPDATE_POLICY, DistributionState, MachineRecord, name_in
 from fleet.troubles import unpatched
-from fleet.troubles.postponed_reboots import postponed
 from fleet.troubles.trouble import Trouble
+from fleet.troubles.unpatched import postponed
 from fleet.updates import restarts
 from fleet.updates._backlog import late_at
 from fleet.updates.policy import DAY_S, Policy

@@ -1,4 +1,4 @@
-"""Verbs about machines."""
+"""Verbs about machines, including the one that lists what a stolen machine may know."""
 
 from __future__ import annotations
 
@@ -181,3 +181,18 @@ CANCEL_REBOOTS = Verb("machine.cancel-reboots", Arguments).answering(RoundStatus
 UPDATES = Verb("machine.updates", Arguments).answering(Updates)
 SELF_TEST_HERE = Verb("host.self-test", ProbeArguments).answering(ProbeResult)
 REMOVE = Verb("machine.remove", RemoveArguments).answering(bool)
+
+
+class Exposure(Struct, frozen=True, kw_only=True):
+    """What a machine may know.  ``units`` are on it, or have left it lately; the other lists name stored secrets."""
+
+    is_voter: bool
+    units: list[str]
+    secrets: list[str]
+    backup_secrets: list[str]
+    logins: list[str]  # by registry
+    certificates: list[str]
+    has_storage_key: bool
+
+
+EXPOSURE = Verb("machine.exposure", MachineArguments).answering(Exposure)

@@ -1,9 +1,13 @@
-"""Verbs about the takeover by the standby of an only voter."""
+"""Verbs about the takeover by the standby of an only voter.
+
+With them, ``argosy cluster takeover`` also finds the standby, and follows its order through the host's restart.
+"""
 
 from __future__ import annotations
 
 from msgspec import Struct
 
+from fleet.cluster.lineage import LostMachine
 from fleet.standby.takeover import Choices, Plan, Progress
 
 from ..arguments import Arguments
@@ -35,3 +39,25 @@ TAKEOVER = Verb("standby.takeover", OrderArguments).answering(type(None))
 TAKEOVER_STATUS = Verb("standby.takeover-status", Arguments).answering(Lookup)
 #: Tries the failed applications again. It changes nothing if there are none.
 TAKEOVER_RETRY = Verb("standby.retry-takeover", ChoiceArguments).answering(Progress)
+
+
+class Standing(Struct, frozen=True):
+    """A host's place in its cluster, as its own replica knows it."""
+
+    name: str
+    voters: list[str]  # their names
+    standbys: dict[str, str]  # those of an only voter: the address of the transport, by name
+    others: list[LostMachine]  # the machines that a takeover by this host would leave behind
+    is_ordered: bool = False  # It is about to restart, and to take over.
+    dropped: str = ""  # why it has not carried out its last order
+
+    @property
+    def is_standby(self) -> bool:
+        """Whether it may take over."""
+        return self.name in self.standbys
+
+
+#: Neither needs a quorum.
+STANDING = Verb("standby.standing", Arguments).answering(Standing)
+#: The answer has the names of the other machines whose hosts answer this one.
+PROBE = Verb("standby.probe", Arguments).answering(list[str])

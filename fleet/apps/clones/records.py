@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from ...records import Record
-from ...sizes import format_size
+from ...wording import format_size
 
 #: :class:`CloneRecord` by the name of the clone.
 CLONES = b"/_argosy/app-clones/"

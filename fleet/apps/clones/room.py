@@ -11,9 +11,9 @@ from typing import NamedTuple
 from kernel.errors import Failed
 
 from ...figures.values import MachineFigures
-from ...sizes import format_size
 from ...storage.ledger import STEP_BYTES, Ledger
 from ...volumes.kept import low_mark
+from ...wording import format_size
 
 #: Clones are evicted when a machine has less available memory than both this share and these bytes.
 _MEMORY_SHARE = 0.05

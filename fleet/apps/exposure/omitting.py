@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...unitfile._relations import SERVICE_RELATIONS
+from ...unitfile.spec import SERVICE_RELATIONS
 from ..choices import Choice, Kind
 from .files import ServiceFile, is_public
 from .transfer import Occasion, Transfer

@@ -6,8 +6,7 @@ from collections.abc import Iterator
 
 from ...container._accounts import is_root
 from ...unitfile.spec import UnitSpec
-from ._services import before_and_after
-from .comparison import Comparison
+from .comparison import Comparison, before_and_after
 from .harm import Harm
 from .unset_use import USER
 

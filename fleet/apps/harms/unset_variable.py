@@ -12,8 +12,7 @@ from ...unitfile.container.inline_secrets import placeholder
 from ...unitfile.container.section import ContainerSpec
 from ...unitfile.spec import UnitSpec
 from ...wording import first_of
-from ._services import before_and_after
-from .comparison import Comparison
+from .comparison import Comparison, before_and_after
 from .harm import Harm
 from .unset_use import ENVIRONMENT, KEYS, USER, UnsetUse
 

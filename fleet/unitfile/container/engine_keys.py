@@ -9,8 +9,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from . import devices, hooks, private_keys, values
-from .section import ContainerSpec
-from .writer import Writer
+from .section import ContainerSpec, Writer
 
 #: The kinds of HostNamespace=, each with the engine's name for its setting.
 NAMESPACES = {"pid": "PidMode", "ipc": "IpcMode", "uts": "UTSMode", "cgroup": "CgroupnsMode"}

@@ -9,8 +9,7 @@ from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from . import engine_keys
-from .section import ContainerSpec, DeviceRequest
-from .writer import Writer
+from .section import ContainerSpec, DeviceRequest, Writer
 
 
 class Power(NamedTuple):

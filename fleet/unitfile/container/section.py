@@ -1,8 +1,9 @@
-"""The [Container] section of a unit; its keys are in ``keys.py``."""
+"""The [Container] section of a unit, and the roles that may write its keys. The keys are in ``keys.py``."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Annotated, Any
 
 from msgspec import Meta, Struct
@@ -307,3 +308,14 @@ def secret_names(spec: ContainerSpec) -> list[str]:
     needs_login = spec.pull != "never" and knows_registry(spec)
     login = [secrets.login_of(secrets.registry_of(spec.image))] if needs_login else []
     return list(dict.fromkeys([secret.name for secret in spec.secrets] + login))
+
+
+class Writer(Enum):
+    """Who writes a key."""
+
+    #: an application's operator; ``fleet/apps/confinement.py`` checks the names in its value
+    OPERATOR = auto()
+    #: an administrator, and the container is still confined
+    KEPT = auto()
+    #: an administrator; an operator then changes only what the container runs
+    ADMINISTRATOR = auto()

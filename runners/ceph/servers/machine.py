@@ -15,7 +15,6 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from fleet.network.port import NetworkError
-from fleet.sizes import format_size
 from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
 from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, Daemon
 from fleet.storage.judgement import removal_refusal
@@ -25,6 +24,7 @@ from fleet.storage.packages import PACKAGES
 from fleet.storage.server_keys import AES256K, derive_key
 from fleet.storage.server_port import Fitness, Setup, Survey
 from fleet.storage.status import StorageStatus
+from fleet.wording import format_size
 from kernel.errors import Failed
 
 from ...network.programs import find_program

@@ -24,8 +24,7 @@ from cli.commands.console import fragment_of
 from cli.console import allowed, calls, launch, peers
 from cli.console.calls import Calls
 from cli.console.links import Links
-from cli.console.server import ConsoleServer
-from cli.console.tickets import Ticket
+from cli.console.server import ConsoleServer, Ticket
 from gateway import public_views
 from transport.errors import RemoteError
 

@@ -8,8 +8,8 @@ from itertools import pairwise
 
 import pytest
 
-from fleet.ingress.nearness import NEAR_WEIGHT, prefer_near
 from fleet.ingress.proxy import Server
+from fleet.ingress.table import NEAR_WEIGHT, prefer_near
 from fleet.network import translation
 from fleet.network.names_table import Instance, Service
 from fleet.unitfile.execution import SEARCH_PATH

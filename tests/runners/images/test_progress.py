@@ -1,6 +1,6 @@
 """The progress of a pull, from the lines of the engine."""
 
-from runners.images.progress import PullProgress
+from runners.images.pull import PullProgress
 
 
 def test_only_downloads_count_and_a_repeated_one_starts_over():

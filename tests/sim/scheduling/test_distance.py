@@ -14,7 +14,7 @@ from actors.replica.messages import Propose, TransferLeadership
 from brain import commands
 from brain.store import prefix_end
 from fleet.cluster.geography import DISTANCES, GEOGRAPHY
-from fleet.ingress.nearness import NEAR_WEIGHT
+from fleet.ingress.table import NEAR_WEIGHT
 from fleet.records import MACHINES
 from kernel.sim import Faults, World
 from runners.sim.names import SimNames

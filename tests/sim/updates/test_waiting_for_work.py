@@ -11,8 +11,8 @@ import pytest
 from actors.leader.scheduling.new_jobs import JOB_WAIT_S
 from cli.apps.folder import units_of
 from fleet.troubles.kinds import KINDS
-from fleet.troubles.postponed_reboots import POSTPONED_S
 from fleet.troubles.trouble import Kind
+from fleet.troubles.unpatched import POSTPONED_S
 from kernel.sim import Faults, World
 from runners.sim.processes import _Shim
 

@@ -1,11 +1,16 @@
-"""Starts the services that back up and restore applications, and tells how they are doing."""
+"""Starts the services that back up and restore applications, and tells how they are doing.
+
+Such a service also reports here the backup for which a release waits.
+"""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
 from brain import commands
+from fleet.apps import release_backups
 from fleet.apps.data_jobs import restore_unit
+from fleet.apps.records import APPS
 from fleet.backups.tasks import application_of
 from fleet.conflicts import Request
 from fleet.records import UNITS, Desired, key_of
@@ -14,13 +19,14 @@ from kernel.errors import Failed
 
 from ....stored_units import new_record
 from ..._changes.admission import admit_and_commit
-from ..._changes.edits import check_files
+from ..._changes.edits import EDIT_TRIES, check_files
+from ..._state.app_records import catch_up, find_app, unchanged
 from ..._state.task_states import STOPPED, task_of
 from ..._state.units import is_timer
 from ...arguments import FilesArguments, UnitArguments, UnitFile
 from ...call import Call
 from ...fleet_mirror import FleetMirror
-from ...verbs.app_backup import SKIPPED, Task
+from ...verbs.app_backup import SKIPPED, ReleaseBackupArguments, Task
 from ..unit.explanations import in_short
 
 
@@ -73,3 +79,17 @@ async def launch(call: Call, texts: dict[str, str], *more: commands.Operation, r
     await call.fleet.catch_up(UNITS, revision)
     warnings = ["a backup was running; it has been stopped, and this one replaces it"] if is_replacing else []
     return Task(job, "waiting", since=since, warnings=warnings, replaces=is_replacing)
+
+
+async def note_backup(call: Call, args: ReleaseBackupArguments) -> None:
+    """Record the backup, so that its release goes on. Do nothing if the release has stopped waiting."""
+    for _ in range(EDIT_TRIES):
+        await catch_up(call, args.name)
+        record = find_app(call.fleet, args.name)
+        if not release_backups.is_awaited(record, args.release):
+            return
+        updated = release_backups.with_backup(record, args.backup, args.unsafe)
+        write = commands.put(key_of(APPS, args.name), updated.dump())
+        if await call.transaction([unchanged(call.fleet, APPS, args.name)], [write]):
+            return
+    raise Failed(f"{args.name} is being changed by other commands, so the backup was not recorded")

@@ -14,8 +14,7 @@ from kernel.errors import Failed
 from ....standby.others import other_machines
 from ...arguments import Arguments
 from ...call import Call
-from ...verbs.standby import ChoiceArguments, OrderArguments
-from ...verbs.takeover_order import Standing
+from ...verbs.standby import ChoiceArguments, OrderArguments, Standing
 from . import takeovers
 
 

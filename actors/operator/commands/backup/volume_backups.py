@@ -1,4 +1,7 @@
-"""Commands about the backups of volumes, and the repositories that hold them."""
+"""Commands about the backups of volumes, and the repositories that hold them.
+
+One of them tells a client how far the machines have come in listing repositories for it.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from fleet.backups._known_repositories import about_missing
 from fleet.backups.parts import about_dump, dump_for, files_for
 from fleet.backups.port import Backups
 from fleet.volumes import writers
-from kernel.backups import Snapshot
+from kernel.backups import ListingProgress, Snapshot
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....backups.repositories import open_repository
@@ -22,6 +25,7 @@ from ....volume_worker import LIST_S
 from ..._state import _former_data as former_data
 from ..._state.repositories import identify_on, keeping_client, read_snapshots, repository_of, sample_ids
 from ..._state.volumes import all_copies, find_copy, is_replicated, with_volumes
+from ...arguments import Arguments
 from ...call import Call
 from ...fleet_mirror import FleetMirror
 from ...verbs import backup as backup_verbs
@@ -189,3 +193,8 @@ async def loan_here(call: Call, args: LoanArguments) -> int | str:
     lender = call.actor.system.find(LENDER)
     answer: int | str = await call.ask(lender, args, HOLD_S) if lender is not None else 0
     return answer
+
+
+def progress_of_caller(call: Call, _args: Arguments) -> list[ListingProgress]:
+    """Return the listings for which the caller's commands on this host are waiting."""
+    return [progress for waiting, progress in call.host.listings.items() if waiting.caller == call.caller]

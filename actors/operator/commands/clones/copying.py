@@ -18,11 +18,11 @@ from fleet.apps.clones.records import ClonePhase, CopyProgress
 from fleet.apps.records import APPS, AppRecord, release_key
 from fleet.conflicts import Conflict, Kind, Request
 from fleet.records import VOLUMES, VolumeCopy, key_of
-from fleet.sizes import format_size
 from fleet.storage.ledger import Ledger
 from fleet.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume, VolumeState
 from fleet.troubles.report import some
 from fleet.volumes import writers
+from fleet.wording import format_size
 from kernel._defects import report_if_defect
 from kernel.errors import Failed, code_of
 

@@ -22,7 +22,6 @@ from fleet.conflicts import Kind, Request
 from fleet.figures.values import MachineFigures
 from fleet.records import VolumeCopy
 from fleet.scheduling import placement
-from fleet.sizes import format_size
 from fleet.storage import pressure
 from fleet.storage.ledger import Ledger
 from fleet.storage.status import STATUS, StorageStatus
@@ -31,6 +30,7 @@ from fleet.troubles.report import some
 from fleet.unitfile import parser
 from fleet.unitfile._volumes import mounted_volumes
 from fleet.unitfile.spec import UnitSpec
+from fleet.wording import format_size
 from kernel.errors import Failed
 from kernel.findings import Question
 

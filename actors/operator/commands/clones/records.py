@@ -1,4 +1,4 @@
-"""Confirms and changes the record of a clone."""
+"""Confirms and changes the record of a clone, and changes the record of past clones."""
 
 from __future__ import annotations
 
@@ -8,12 +8,14 @@ from msgspec.structs import replace
 
 from brain import commands
 from brain.store import prefix_end
+from fleet.apps.clones.past import PAST_CLONES, PastClones
 from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
 from fleet.records import UNITS, key_of, name_in
 from kernel.errors import Failed
 
 from ..._changes.edits import EDIT_TRIES
 from ..._state.app_records import catch_up
+from ..._state.clones import load_past
 from ...call import Call
 from ...clone_guard import owner_of_unit
 from ...verbs.app_clone import Clone
@@ -86,3 +88,14 @@ async def begin_removal(
         )
 
     await update(call, clone, leaving)
+
+
+async def change_past(call: Call, change: Callable[[PastClones], PastClones]) -> None:
+    """Change the record; the call must have the cluster's own rights."""
+    for _ in range(EDIT_TRIES):
+        item = await call.read(lambda store: store.live.get(PAST_CLONES))
+        after = change(load_past(item.value) if item is not None else PastClones())
+        guard = commands.modified_at(PAST_CLONES, item.mod if item is not None else 0)
+        if await call.transaction([guard], [commands.put(PAST_CLONES, after.dump())]):
+            return
+    raise Failed("too many clones are being removed at once; try again")

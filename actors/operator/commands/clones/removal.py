@@ -35,9 +35,8 @@ from ...verbs.app_clone import Clone
 from ...verbs.volume import VolumeArguments
 from ..volume import volume_operations
 from ._preview_plans import why_outdated
-from .past import change_past
 from .planning import disk_shortage
-from .records import REASON_CHARS_MAX, begin_removal, units_of, update
+from .records import REASON_CHARS_MAX, begin_removal, change_past, units_of, update
 from .steps import delete_snapshot, run_step
 
 logger = logging.getLogger("argosy.clones")

@@ -14,8 +14,7 @@ from ..._state.clones import read_past
 from ...call import Call
 from ...verbs.app_clone import CloneArguments
 from . import names
-from .past import change_past
-from .records import as_host
+from .records import as_host, change_past
 
 logger = logging.getLogger("argosy.clones")
 

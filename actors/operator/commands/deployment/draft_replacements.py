@@ -20,7 +20,7 @@ from fleet.apps.replicas import instance_spec
 from fleet.container._start_checks import names_ports, served_by
 from fleet.deploy._overlap import in_front
 from fleet.records.units import Served
-from fleet.unitfile._relations import SERVES_WITHOUT
+from fleet.unitfile.spec import SERVES_WITHOUT
 
 from ..._start_order import Replacement, StartOrder, choose
 from ..._state.units import is_timer

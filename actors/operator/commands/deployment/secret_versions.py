@@ -17,8 +17,8 @@ from fleet.apps.clones.records import CLONES, CloneRecord
 from fleet.apps.project import check_name, scoped
 from fleet.files.records import GRACE_S, SECRET_VERSIONS, SecretOffer
 from fleet.records import SECRETS, key_of, name_in
-from fleet.sizes import format_size
 from fleet.unitfile import secrets
+from fleet.wording import format_size
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....secret_keys import Decrypt, Fingerprint

@@ -33,8 +33,8 @@ from fleet.files.records import (
     version_in,
 )
 from fleet.records import key_of
-from fleet.sizes import format_size
 from fleet.unitfile import files, names
+from fleet.wording import format_size
 from kernel.errors import BadRequest, Failed
 
 from ....secret_keys import EncryptPiece, readable_piece

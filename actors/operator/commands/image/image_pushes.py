@@ -20,8 +20,8 @@ from fleet.images import copies, manifest, names
 from fleet.images.port import Survey
 from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
 from fleet.records import key_of
-from fleet.sizes import format_size
 from fleet.unitfile.container import values
+from fleet.wording import format_size
 from kernel.actor import AskTimeout
 from kernel.errors import BadRequest, CodedError, Failed, code_of
 from transport.errors import LinkLostError

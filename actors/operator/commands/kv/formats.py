@@ -6,7 +6,7 @@ from itertools import islice
 
 from brain import commands, keyspace
 from brain.keyspace import FORMAT, PLAIN
-from fleet.sizes import format_size
+from fleet.wording import format_size
 from kernel.errors import BadRequest, Failed
 
 from ....replica import formats

@@ -20,7 +20,7 @@ from ....pace import Pace
 from ....replica.window import scan, scan_items
 from ...arguments import MachineArguments
 from ...call import Call
-from ...verbs._exposure import Exposure
+from ...verbs.machine import Exposure
 
 _OF_BACKUPS = frozenset(backups.secrets_of("s3:"))
 

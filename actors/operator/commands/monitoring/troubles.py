@@ -15,7 +15,7 @@ from fleet.retirement.records import RETIREMENT, Retirement
 from fleet.retirement.troubles import of_retirement
 from fleet.scheduling.obstacles import Obstacle
 from fleet.storage.status import STATUS
-from fleet.troubles import machines, reclaimed, storage, units
+from fleet.troubles import machines, old_copies, storage, units
 from fleet.troubles.held_applications import is_held
 from fleet.troubles.trouble import TEXT_CHARS_MAX, Incident, Kind, Trouble, Troubles, urgency
 from fleet.unitfile import parser
@@ -241,7 +241,7 @@ class _Survey:
             self._skip([Kind.VOLUME_FULL], f"the store could not be read: {error}")
             return
         if item is not None:
-            self._found += reclaimed.of_reclaimed(Reclaimed.load(item.value), self._call.wall())
+            self._found += old_copies.of_reclaimed(Reclaimed.load(item.value), self._call.wall())
 
     async def _check_late_writes(self) -> None:
         try:

@@ -12,10 +12,10 @@ from fleet.backups import volume_backups as backups
 from fleet.compose.rerouting import ComposeFileNeeded
 from fleet.ingress.maintenance_page import MaintenancePage, problem_of
 from fleet.settings import model
-from fleet.sizes import format_size
 from fleet.storage.volumes import REPLICATED, ReplicatedVolume
 from fleet.troubles.trouble import argosy
 from fleet.volumes import host_paths
+from fleet.wording import format_size
 from kernel.errors import BadRequest, Failed
 
 from ..._state.app_records import contents, find_app

@@ -1,11 +1,14 @@
-"""Refuses a rollout that would change the major version of the storage's Ceph."""
+"""Refuses a rollout that does not fit the cluster.
+
+A release must keep the major version of the storage's Ceph, and its Argosy must be able to run in this cluster.
+"""
 
 from __future__ import annotations
 
 from fleet.records import UPDATES
 from fleet.storage.cluster import CLUSTER, StorageCluster
 from fleet.storage.status import STATUS, StorageStatus
-from fleet.updates import ceph_change, release
+from fleet.updates import ceph_change, release, version_change
 from kernel._defects import suppress_and_report
 from kernel.errors import Failed
 
@@ -57,3 +60,19 @@ async def find_manifest(call: Call, name: str) -> bytes | None:
             if name in chunks and release.digest(chunks[name]) == name:
                 return chunks[name]
     return None
+
+
+def running_versions(call: Call) -> dict[str, str]:
+    """Return the version of Argosy by the name of each machine that is not lost."""
+    machines = call.fleet.machines().items()
+    return {record.name: record.argosy for machine, record in machines if call.fleet.is_alive(machine)}
+
+
+async def refuse_other_argosy(call: Call, channel: Channel, sequence: int) -> None:
+    """Raise :class:`Failed` if the release is too far from a machine's version, or needs another Python."""
+    await call.fleet.wait_until_ready()
+    updates = updates_of(channel.name, call.fleet.items(UPDATES))
+    installing = [status.name for status in updates.values() if status.sequence < sequence]
+    manifest = await find_manifest(call, channel.releases[sequence].signed["manifest"]) if installing else None
+    if manifest is not None and (reason := version_change.refusal(manifest, running_versions(call), installing)):
+        raise Failed(reason)

@@ -25,9 +25,9 @@ from ...verbs.release import (
     RollbackOrder,
     StateArguments,
 )
+from .release_ceph import running_versions
 from .release_chunks import slots_of
 from .release_rollouts import halt
-from .release_versions import running_versions
 from .releases import read_channel
 from .update_policy import change_boot_record
 

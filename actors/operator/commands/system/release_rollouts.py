@@ -18,8 +18,7 @@ from ....leader.updates.standings import ask_standings
 from ....update.mirror import updates_of
 from ...call import Call, plain
 from ...verbs.release import ChannelArguments, ReleaseRolloutArguments, StateArguments
-from .release_ceph import refuse_other_ceph
-from .release_versions import refuse_other_argosy
+from .release_ceph import refuse_other_argosy, refuse_other_ceph
 from .releases import Channel, read_channel
 
 #: The most machines after the canaries whose order is stored.

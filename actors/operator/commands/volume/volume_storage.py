@@ -10,7 +10,6 @@ from fleet.apps import storage_choices as choices
 from fleet.apps import volume_conversions as conversions
 from fleet.conflicts import Kind, Request
 from fleet.records import VOLUMES, VolumeCopy, key_of
-from fleet.sizes import format_size
 from fleet.storage import pressure, snapshots
 from fleet.storage.ledger import Ledger
 from fleet.storage.snapshots import Snapshots
@@ -21,6 +20,7 @@ from fleet.unitfile.spec import UnitSpec
 from fleet.unitfile.volume_storage import SIZE_MAX, SIZE_MIN
 from fleet.volumes import host_paths, kept, old_copies, writers
 from fleet.volumes.kept import Kept
+from fleet.wording import format_size
 from kernel.errors import BadRequest, Failed, Missing
 
 from ....leader.volumes import kept_data, storage_ledger
