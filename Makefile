@@ -108,13 +108,13 @@ debian-qemu: debian-test
 
 # Docker Compose comes from conda-forge where the machine has none and Debian's is too old.
 CONDA_COMPOSE := $(CURDIR)/.cache/conda/compose
-HAS_COMPOSE := $(BIN)/python -c 'from cli.apps.compose import find_program; find_program()' 2>/dev/null
+HAS_COMPOSE := $(BIN)/python -c 'from argosy.cli.apps.projects.compose import find_program; find_program()' 2>/dev/null
 app-tools: $(INSTALLED)
 	@test "$$(id -u)" = 0 || { echo "the machines of this demo need root: sudo make demo APP=$(APP)" >&2; exit 1; }
 	@command -v dockerd >/dev/null || deploy/debian-packages docker.io apparmor || true
 	@command -v docker >/dev/null || deploy/debian-packages docker-cli || true
 	@deploy/debian-packages haproxy keepalived iproute2 iptables nftables conntrack procps wireguard-tools wireguard-go \
-		$$($(BIN)/python -c 'from fleet.storage.packages import PACKAGES; print(*PACKAGES)') || true
+		$$($(BIN)/python -c 'from argosy_core.rules.storage.packages import PACKAGES; print(*PACKAGES)') || true
 	@test -x $(CONDA_COMPOSE)/bin/docker-compose || $(HAS_COMPOSE) || \
 		if apt-cache show docker-compose 2>/dev/null | grep -q '^Version: [2-9]'; then deploy/debian-packages docker-compose; \
 		elif command -v micromamba >/dev/null; then micromamba create -qy -p $(CONDA_COMPOSE) -c conda-forge docker-compose=5.5; fi
@@ -206,8 +206,8 @@ test-all:
 
 # The tests of backups once more, with the restic of Debian 13.
 test-restic: test-setup
-	ARGOSY_TEST_RESTIC=0.18 $(PYTEST) $(SUITE) -k "not Debian and not current" tests/runners/backup tests/runners/volumes \
-		tests/real/backups tests/real/apps/test_backups.py tests/real/units/test_volumes.py
+	ARGOSY_TEST_RESTIC=0.18 $(PYTEST) $(SUITE) -k "not Debian and not current" tests/argosy/drivers/backup tests/argosy/drivers/volumes \
+		tests/real/backups tests/real/apps/data/test_backups.py tests/real/units/test_volumes.py
 
 test-thorough: test-setup
 	$(PYTEST) $(SUITE) --target=$@

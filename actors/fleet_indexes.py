@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
 
-from brain.store import Item
-from fleet.records import PLACES, STATES, UNITS, name_in
+from argosy_core.rules.records import PLACES, STATES, UNITS, name_in
+from argosy_core.store.store import Item
 from kernel.turns import Turns
 
 from .record_index import RecordIndex

@@ -3,9 +3,10 @@
 The reboot lock limits how many machines reboot at once. Each *group* of machines has a counting semaphore with a number
 of *slots* and a queue. A machine that is granted a slot gets a fencing *token*, which it needs to release it.
 
-This actor grants nothing itself: the store decides when it applies a ``lock`` command (see ``brain/locks.py``). The
-actor proposes those commands, replies to waiting callers as soon as their machines are granted a slot, and reports the
-state of the groups. CoreOS's locksmith keeps the same lock under keys of its own, and its changes are merged in.
+This actor grants nothing itself: the store decides when it applies a ``lock`` command (see
+``argosy_core/store/locks.py``). The actor proposes those commands, replies to waiting callers as soon as their machines
+are granted a slot, and reports the state of the groups. CoreOS's locksmith keeps the same lock under keys of its own,
+and its changes are merged in.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from brain import commands, locks
-from brain.store import Item
-from fleet.problem_codes import ProblemCode
-from fleet.records import LOCKS, ORDERS, Orders, key_of, name_in
-from fleet.troubles.trouble import argosy
-from kernel._defects import report_if_defect
+from argosy_core.rules.problem_codes import ProblemCode
+from argosy_core.rules.records import LOCKS, ORDERS, Orders, key_of, name_in
+from argosy_core.rules.troubles.trouble import argosy
+from argosy_core.store import commands, locks
+from argosy_core.store.store import Item
 from kernel.actor import Timer, handles
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 from metrics.sample import Sample
 

@@ -21,28 +21,27 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from brain.store import Item
-from fleet.apps.records import APPS, AppRecord
-from fleet.apps.synced import is_outdated
-from fleet.cluster.leases import LEASE_S
-from fleet.files.records import piece_key
-from fleet.network.attachments import readiness
-from fleet.network.port import NetworkState
-from fleet.problem_codes import ProblemCode
-from fleet.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, key_of, name_in
-from fleet.records._sides import local_names, name_on_side, unit_of
-from fleet.storage.doubts import CUT_OFF
-from fleet.unitfile.draft import MachineSpecifiers
-from fleet.workloads import Containers
-from kernel._defects import report_if_defect
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.apps.releases.synced import is_outdated
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.files.records import piece_key
+from argosy_core.rules.network.attachments import readiness
+from argosy_core.rules.network.port import NetworkState
+from argosy_core.rules.problem_codes import ProblemCode
+from argosy_core.rules.records import PLACES, SECRETS, STATES, DistributionState, MachineRecord, key_of, name_in
+from argosy_core.rules.records.sides import local_names, name_on_side, unit_of
+from argosy_core.rules.storage.doubts import CUT_OFF
+from argosy_core.rules.unitfile.draft import MachineSpecifiers
+from argosy_core.rules.workloads import Containers
+from argosy_core.store.store import Item
 from kernel.actor import Ref, Timer, handles
-from kernel.ports import DiskError
+from kernel.defects import report_if_defect
+from kernel.ports.protocols import DiskError
 from kernel.problems import ProblemsChanged
 from metrics.sample import Sample
 
 from .agent.agent import Voters
 from .agent.messages import LeaseRests
-from .local._supervisors import Supervisors, placements_of
 from .local.confirmations import Confirmations, await_held_routes
 from .local.engine import EngineWatch
 from .local.identity import Identity
@@ -53,6 +52,7 @@ from .local.record import RecordWriter
 from .local.shutdown import ShutDown, Shutdown
 from .local.states import UnitStates
 from .local.store import StoreAccess
+from .local.supervisors import Supervisors, placements_of
 from .local.volume_users import UsedVolumes
 from .ports import Ports
 from .replica.messages import Status

@@ -5,13 +5,13 @@ from __future__ import annotations
 import logging
 from functools import partial
 
-from brain.store import Store
-from fleet.cluster.keyring import SecretError
-from fleet.notify.heartbeat import HEARTBEAT_SECRET
-from fleet.notify.port import Message, Outcome, Sender
-from fleet.notify.records import SECRETS_PREFIX, Target
-from fleet.records import SECRETS, key_of
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.keyring import SecretError
+from argosy_core.rules.notify.heartbeat import HEARTBEAT_SECRET
+from argosy_core.rules.notify.port import Message, Outcome, Sender
+from argosy_core.rules.notify.records import SECRETS_PREFIX, Target
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.store.store import Store
+from kernel.defects import report_if_defect
 from kernel.errors import Missing
 
 from .replica.messages import Range

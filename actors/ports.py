@@ -6,29 +6,29 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # ``dataclass`` would resolve lazy imports, and the program ``etcd`` has few of these ports.
-    from fleet.backups.port import Backups
-    from fleet.events.port import EventArchive
-    from fleet.figures.port import Meter
-    from fleet.files.layout import UnitFolders
-    from fleet.images.port import Images
-    from fleet.ingress.floating import Announcer
-    from fleet.ingress.issuer import Issuer
-    from fleet.ingress.proxy import Proxy
-    from fleet.network.attachments import Bridge
-    from fleet.network.names_port import Names
-    from fleet.network.port import MachineNetwork
-    from fleet.notify.port import Sender
-    from fleet.standby.orders import Orders
-    from fleet.steering.ports import LocalAddresses, Providers
-    from fleet.storage.server_port import StorageServers
-    from fleet.updates.distribution import Distribution
-    from fleet.volumes.missing_paths import PathMemory
-    from fleet.volumes.pauses import Pauses
-    from fleet.volumes.presence import Presence
-    from fleet.workloads import Containers, Processes
-    from kernel.ports import Clock, Completeness, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
-    from kernel.replicated import Replicated
-    from kernel.warm_copies import WarmCopies
+    from argosy_core.rules.backups.port import Backups
+    from argosy_core.rules.events.port import EventArchive
+    from argosy_core.rules.figures.port import Meter
+    from argosy_core.rules.files.layout import UnitFolders
+    from argosy_core.rules.images.port import Images
+    from argosy_core.rules.ingress.certificates.issuer import Issuer
+    from argosy_core.rules.ingress.floating import Announcer
+    from argosy_core.rules.ingress.proxy import Proxy
+    from argosy_core.rules.network.attachments import Bridge
+    from argosy_core.rules.network.names_port import Names
+    from argosy_core.rules.network.port import MachineNetwork
+    from argosy_core.rules.notify.port import Sender
+    from argosy_core.rules.standby.orders import Orders
+    from argosy_core.rules.steering.ports import LocalAddresses, Providers
+    from argosy_core.rules.storage.server_port import StorageServers
+    from argosy_core.rules.updates.distribution import Distribution
+    from argosy_core.rules.volumes.missing_paths import PathMemory
+    from argosy_core.rules.volumes.pauses import Pauses
+    from argosy_core.rules.volumes.presence import Presence
+    from argosy_core.rules.workloads import Containers, Processes
+    from kernel.ports.protocols import Clock, Completeness, Disk, Etcd, Net, PrivateFile, Rng, Slots, Volumes
+    from kernel.ports.replicated import Replicated
+    from kernel.ports.warm_copies import WarmCopies
 
 
 @dataclass(frozen=True, slots=True)

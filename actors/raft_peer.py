@@ -1,4 +1,5 @@
-"""The Raft peer is the actor that connects the pure Raft algorithm in ``brain/raft.py`` to disk, network and clock.
+"""The Raft peer is the actor that connects the pure Raft algorithm in ``argosy_core/store/raft.py`` to disk, network
+and clock.
 
 It owns this host's log, its snapshots and its replica of the store. It exchanges Raft messages with the other peers,
 commits commands on behalf of local actors, and serves reads, watches and leases. It may be killed at any moment,
@@ -18,20 +19,20 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from brain.entries import UnknownEntryError
-from brain.journal import Opened
-from brain.protocol import EXTERNAL
-from brain.raft import Config, Kind, Message, Raft, Role
-from brain.snapshot import Meta
-from brain.store import Store
-from brain.wal import DamagedLogError
-from fleet.reach.records import REACH, Reach
-from fleet.records import key_of
-from kernel._defects import report_if_defect
+from argosy_core.rules.reach.records import REACH, Reach
+from argosy_core.rules.records import key_of
+from argosy_core.store.entries import UnknownEntryError
+from argosy_core.store.journal import Opened
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Config, Kind, Message, Raft, Role
+from argosy_core.store.snapshot import Meta
+from argosy_core.store.store import Store
+from argosy_core.store.wal import DamagedLogError
 from kernel.actor import Actor, Timer, handles
+from kernel.defects import report_if_defect
 from kernel.errors import ExpectedError
 from kernel.mailbox import Promise
-from kernel.ports import DiskError
+from kernel.ports.protocols import DiskError
 from kernel.task import Wait
 from metrics.sample import Sample
 from transport.errors import RemoteError

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from itertools import islice
 
-from brain.store import Item
-from fleet.records import names_in
+from argosy_core.rules.records import names_in
+from argosy_core.store.store import Item
 
 from .replica.window import scan
 from .unit_keys import UnitKeys

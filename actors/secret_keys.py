@@ -11,16 +11,16 @@ import logging
 from dataclasses import dataclass, field
 from typing import Any
 
-from brain import commands
-from brain.store import Item, Store, prefix_end
-from fleet.cluster.keyring import KEY_BYTES, Keyring, SecretError
-from fleet.files.privacy import key_of_piece
-from fleet.files.records import PIECES
-from fleet.records import CURRENT_KEY, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, name_in
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.keyring import KEY_BYTES, Keyring, SecretError
+from argosy_core.rules.files.privacy import key_of_piece
+from argosy_core.rules.files.records import PIECES
+from argosy_core.rules.records import CURRENT_KEY, NONCE_BYTES, SECRETS, CurrentKey, EncryptedSecret, name_in
+from argosy_core.store import commands
+from argosy_core.store.store import Item, Store, prefix_end
 from kernel.actor import handles
+from kernel.defects import report_if_defect
 from kernel.errors import Failed
-from kernel.ports import PrivateFile, Rng
+from kernel.ports.protocols import PrivateFile, Rng
 from transport.router import Router
 
 from .operator.command import Command

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, cast
 
-from brain.records import Change
-from brain.store import Event, Item, StoreError, prefix_end
-from fleet.records import DONE, MOVES, PLACES, STATES, UNITS
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import DONE, MOVES, PLACES, STATES, UNITS
+from argosy_core.store.records import Change
+from argosy_core.store.store import Event, Item, StoreError, prefix_end
 from kernel.actor import Actor, handles
+from kernel.defects import report_if_defect
 from kernel.errors import ArgosyError
 from kernel.task import Resume, Wait
-from kernel.weak import weakly
+from kernel.util.weak import weakly
 
 from .replica.messages import (
     PEER_S,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from brain.store import Item
-from fleet.cluster.geography import GEOGRAPHY, Geography
+from argosy_core.rules.cluster.geography import GEOGRAPHY, Geography
+from argosy_core.store.store import Item
 
 from .store_client import StoreClient
 

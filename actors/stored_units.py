@@ -10,17 +10,17 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.keyspace import SHARED_MAX
-from brain.store import Item
-from fleet.records import DONE, UNITS, Desired, JobEnd, PlaceRecord, UnitRecord, key_of, name_in
-from fleet.scheduling import dependencies
-from fleet.scheduling.edges import Edges
-from fleet.scheduling.members import Members, keep
-from fleet.unitfile import names, parser
-from fleet.unitfile.keys import OLD_RELATIONS
-from fleet.unitfile.spec import RELATIONS, SERVICE_RELATIONS, UnitSpec
+from argosy_core.rules.records import DONE, UNITS, Desired, JobEnd, PlaceRecord, UnitRecord, key_of, name_in
+from argosy_core.rules.scheduling.edges import Edges
+from argosy_core.rules.scheduling.members import Members, keep
+from argosy_core.rules.scheduling.ordering import dependencies
+from argosy_core.rules.unitfile import names, parser
+from argosy_core.rules.unitfile.directives.keys import OLD_RELATIONS
+from argosy_core.rules.unitfile.spec import RELATIONS, SERVICE_RELATIONS, UnitSpec
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.keyspace import SHARED_MAX
+from argosy_core.store.store import Item
 
 from .replica.window import Window, scan, scan_items
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from brain.store import Item
-from fleet.cluster._quorum import Fault, Link, Votes
-from fleet.cluster.failure_domains import Location
-from fleet.cluster.stalls import STALLS
-from fleet.machine_verdict import MachineVerdict, judge
-from fleet.reach.records import INTACT, REACH, Reach
-from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, Orders, key_of
-from fleet.steering.records import PROBES, Probe
+from argosy_core.rules.cluster.failure_domains import Location
+from argosy_core.rules.cluster.quorum import Fault, Link, Votes
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.machine_verdict import MachineVerdict, judge
+from argosy_core.rules.reach.records import INTACT, REACH, Reach
+from argosy_core.rules.records import ALIVE, MACHINES, ORDERS, MachineRecord, Orders, key_of
+from argosy_core.rules.steering.records import PROBES, Probe
+from argosy_core.store.store import Item
 
 from .replica.messages import ReplicaStatus
 

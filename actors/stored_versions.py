@@ -8,12 +8,9 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.store import Item
-from fleet.deploy import rollout
-from fleet.deploy.rollout import surge_names
-from fleet.records import (
+from argosy_core.rules.deploy import rollout
+from argosy_core.rules.deploy.rollout import surge_names
+from argosy_core.rules.records import (
     ROLLOUTS,
     UNITS,
     VERSIONS,
@@ -26,7 +23,10 @@ from fleet.records import (
     key_of,
     load_versions,
 )
-from fleet.unitfile import names, parser
+from argosy_core.rules.unitfile import names, parser
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.store import Item
 from kernel.errors import BadRequest, Missing
 
 from .stored_units import StoredUnits

@@ -9,7 +9,7 @@ A unit starts only with *permission*, which the machine actor gives once the sto
 the lease is not renewed in time, the *fence* stops an exclusive unit without this actor's help.
 
 The actor may be killed at any moment without disturbing the unit. It keeps *notes* about the current run in the shim,
-and its next incarnation reconnects and continues from them (see ``fleet/recovery.py``).
+and its next incarnation reconnects and continues from them (see ``argosy_core/rules/recovery.py``).
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from fleet import withdrawal, workloads
-from fleet.apps import host_names, image_volumes
-from fleet.causes import Cause
-from fleet.container.host_names import Naming
-from fleet.figures.port import Target
-from fleet.records import StateRecord
-from fleet.records._sides import side_of, unit_of
-from fleet.recovery import CONTENT_CHARS_MAX, Notes
-from fleet.service import Service
-from fleet.service_types import Sub
-from fleet.storage.doubts import CUT_OFF
-from fleet.unitfile import parser
-from fleet.unitfile.spec import Condition, UnitSpec
+from argosy_core.rules import withdrawal, workloads
+from argosy_core.rules.apps.data import host_names, image_volumes
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.container.host_names import Naming
+from argosy_core.rules.figures.port import Target
+from argosy_core.rules.records import StateRecord
+from argosy_core.rules.records.sides import side_of, unit_of
+from argosy_core.rules.recovery import CONTENT_CHARS_MAX, Notes
+from argosy_core.rules.service import Service
+from argosy_core.rules.service_types import Sub
+from argosy_core.rules.storage.doubts import CUT_OFF
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.spec import Condition, UnitSpec
 from kernel.actor import Actor, Ref, handles
 from metrics.sample import Sample
 
@@ -87,7 +87,7 @@ class UnitManager(Actor):
 
     def __init__(self, unit: str, here: Here, owner: Ref, ports: Ports) -> None:
         super().__init__()
-        #: The local name of the side of the unit that it supervises; see ``fleet/records/_sides.py``.
+        #: The local name of the side of the unit that it supervises; see ``argosy_core/rules/records/sides.py``.
         self.unit = unit
         #: The unit's current placement. None means that it must leave this machine, or that none has arrived yet.
         self.placement: Placement | None = None

@@ -6,10 +6,10 @@ from functools import partial
 
 from msgspec import Struct
 
-from fleet.volumes.pauses import Pauses
+from argosy_core.rules.volumes.pauses import Pauses
 from kernel.actor import Actor
-from kernel.ports import VolumeError
-from kernel.replicated import Replicated, Stored
+from kernel.ports.protocols import VolumeError
+from kernel.ports.replicated import Replicated, Stored
 
 from .storage.messages import MOUNTER, UsersOf
 

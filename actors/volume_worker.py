@@ -7,7 +7,7 @@
 
 If the leader crashes, the job goes on. The next leader waits for it if it requests the same step, but opens a stream
 anew. If this host crashes, its tickets and jobs are gone, and the leader begins again with a new ticket. The staging
-directory shows how far the work had come (see ``runners/volumes/staging.py``).
+directory shows how far the work had come (see ``argosy/drivers/volumes/staging.py``).
 """
 
 from __future__ import annotations
@@ -20,19 +20,18 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from fleet._disk_limits import backup_reserve
-from fleet.storage.snapshots import Snapshots, of_storage
-from fleet.volumes.pauses import Pauses
-from kernel._defects import report_if_defect
+from argosy_core.rules.disk_limits import backup_reserve
+from argosy_core.rules.storage.snapshots import Snapshots, of_storage
+from argosy_core.rules.volumes.pauses import Pauses
 from kernel.actor import Actor, handles
-from kernel.backups import ListingProgress, Repository, Snapshot
+from kernel.defects import report_if_defect
 from kernel.errors import ArgosyError, BadRequest, Failed
-from kernel.ports import Rng, Space, VolumeError, Volumes
-from kernel.replicated import Replicated, Stored
+from kernel.ports.backups import ListingProgress, Repository, Snapshot
+from kernel.ports.protocols import Rng, Space, VolumeError, Volumes
+from kernel.ports.replicated import Replicated, Stored
 from transport.router import Router
 
 from . import volume_pauses
-from ._volume_steps import Mounted, Progress, Step, execute, execute_on_mount
 from .backups.listings import FollowListing, ListingPage, Listings
 from .blobs.kinds import VOLUME
 from .blobs.pieces import Piece, Position
@@ -42,6 +41,7 @@ from .images.messages import CLEANER, Clean, Cleaned
 from .operator.command import Command
 from .storage.messages import HOLD_S, MOUNTER, REPAIR_S, Connect, Hold, Release, Repair, Settle
 from .volume_pauses import Quiesce, Resume
+from .volume_steps import Mounted, Progress, Step, execute, execute_on_mount
 
 #: The name of the actor on every machine.
 WORKER = "volumes"

@@ -7,22 +7,22 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from transport.context import Context, ContextError
 
-    from ._answers import App, AppStatus, Deployment, Key, Machine, Release, Service, Unit
-    from ._cluster import Apps, Cluster, Keys, Machines, Units, connect
-    from ._errors import Error, Forbidden, Invalid, NotFound, Timeout, Unavailable
+    from .answers import App, AppStatus, Deployment, Key, Machine, Release, Service, Unit
+    from .cluster import Apps, Cluster, Keys, Machines, Units, connect
+    from .errors import Error, Forbidden, Invalid, NotFound, Timeout, Unavailable
 else:
 
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from ._packages import refuse_shadows  # noqa: PLC0415
+        from .packages import refuse_shadows  # noqa: PLC0415
 
         refuse_shadows()
         from transport import context  # noqa: PLC0415
 
-        from . import _answers, _cluster, _errors  # noqa: PLC0415
+        from . import answers, cluster, errors  # noqa: PLC0415
 
-        defined = vars(context) | vars(_cluster) | vars(_answers) | vars(_errors)
+        defined = vars(context) | vars(cluster) | vars(answers) | vars(errors)
         globals().update({export: defined[export] for export in __all__})
         return defined[name]
 

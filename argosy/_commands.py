@@ -5,10 +5,10 @@ import os
 import sys
 import threading
 
-lazy from runners.boot import main as run_boot
-lazy from runners.machine import garbage_collector
+lazy from argosy.drivers.boot import main as run_boot
+lazy from argosy.drivers.machine import garbage_collector
 
-from ._packages import prefer_own
+from .packages import prefer_own
 
 
 def argosy() -> None:
@@ -17,7 +17,7 @@ def argosy() -> None:
     status = 1
     atexit.register(lambda: _leave_threads(status))  # the first handler runs last
     with garbage_collector.importing():
-        from cli.main import main  # noqa: PLC0415
+        from argosy.cli.main import main  # noqa: PLC0415
 
     try:
         main()
@@ -46,6 +46,6 @@ def etcd() -> None:
     prefer_own()
     garbage_collector.relax()
     with garbage_collector.importing():
-        from cli.etcd import main  # noqa: PLC0415
+        from argosy.cli.etcd import main  # noqa: PLC0415
 
     main()

@@ -16,17 +16,17 @@ from typing import NamedTuple
 from unittest import mock
 
 from actors.operator.verbs import cluster as cluster_verbs
-from actors.operator.verbs import network as network_verbs
 from actors.operator.verbs import storage as storage_verbs
-from cli import examples
-from cli.demo import base_images
-from cli.demo.lab import cluster as machines
-from cli.demo.lab.network import in_network
-from cli.demo.stage import STEP_S, Stage
-from cli.demo.wordpress.blog import Blog, Post
-from cli.demo.wordpress.steps import SERVICES, STORAGE_BYTES, Steps, packages_of
-from cli.session import ClientSession
-from fleet.network.records import Mode
+from actors.operator.verbs.traffic import network as network_verbs
+from argosy.cli import examples
+from argosy.cli.demo import base_images
+from argosy.cli.demo.lab import cluster as machines
+from argosy.cli.demo.lab.network import in_network
+from argosy.cli.demo.stage import STEP_S, Stage
+from argosy.cli.demo.wordpress.blog import Blog, Post
+from argosy.cli.demo.wordpress.steps import SERVICES, STORAGE_BYTES, Steps, packages_of
+from argosy.cli.session import ClientSession
+from argosy_core.rules.network.records import Mode
 from tests import docker_compose
 
 from .lab import Lab, MissingError

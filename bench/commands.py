@@ -22,9 +22,9 @@ import msgspec
 import pytest
 from click.testing import Result
 
-from cli.commands.deploy import POLL_S
-from cli.main import cli
-from cli.session import ClientSession
+from argosy.cli.commands.deploy import POLL_S
+from argosy.cli.main import cli
+from argosy.cli.session import ClientSession
 from tests.interface import json_output
 from tests.sim.journeys import clock, project
 from tests.sim.journeys.backups import ADDRESS
@@ -183,7 +183,7 @@ def _write_shop(folder: Path, size: int) -> None:
 def _interface_costs(size: int) -> dict[str, Cost]:
     with json_output.open_cluster(size - _VOTERS) as (shell, folder), pytest.MonkeyPatch.context() as patch:
         clock.Clock(shell.world, patch)
-        patch.setattr("cli.commands.deploy.POLL_S", POLL_S)
+        patch.setattr("argosy.cli.commands.deploy.POLL_S", POLL_S)
         _add_applications(shell, size)
         meter = Meter(shell, patch)
         list(json_output.run_script(shell, folder))

@@ -16,14 +16,14 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from fleet.network.attachments import ADDRESSES_MAX
+from argosy_core.rules.network.attachments import ADDRESSES_MAX
 
 from . import defects
-from .compose_fleet import ComposeFleet
+from .fleets.compose_fleet import ComposeFleet
+from .fleets.hollow_apps import FIRST_INGRESS, Application, Size
+from .fleets.hollow_child import renewal_s
+from .fleets.hollow_fleet import PATIENCE_S, UNIT, VOTERS, Use
 from .hollow import IDLE_S, LOOK_S, LOST_SHARE
-from .hollow_apps import FIRST_INGRESS, Application, Size
-from .hollow_child import renewal_s
-from .hollow_fleet import PATIENCE_S, UNIT, VOTERS, Use
 from .waiting import until
 
 #: The fewest and the most plain units that are started for comparison.

@@ -7,8 +7,8 @@ import os
 import sys
 from typing import NoReturn
 
-from cli.output.host_log import log_to_stderr
-from kernel._defects import witness
+from argosy.cli.output.host_log import log_to_stderr
+from kernel.defects import witness
 from tests.host_logs import HOST_LOGS
 
 from .table import Row

@@ -13,8 +13,8 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
-from brain import raft
-from fleet.version import VERSION
+from argosy_core.rules.version import VERSION
+from argosy_core.store import raft
 
 from .lab import percentile
 

@@ -20,17 +20,17 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 
-from brain.retention import OWN_KEPT_MS
+from argosy_core.store.retention import OWN_KEPT_MS
 
 from . import defects
-from .hollow_child import machine_id
-from .hollow_fleet import PATIENCE_S, START_S, UNIT, VOTERS, HollowFleet, Use
+from .fleets.hollow_child import machine_id
+from .fleets.hollow_fleet import PATIENCE_S, START_S, UNIT, VOTERS, HollowFleet, Use
 from .lab import percentile
 from .waiting import OverdueError, until
 
 #: A process that uses a processor, or waits for one, for so much of the time can do no more.
 BUSY_SHARE = 0.9
-#: Units whose supervisors fit into the memory of one computer; larger fleets use ``bench/bare_units.py``.
+#: Units whose supervisors fit into the memory of one computer; larger fleets use ``bench/fleets/bare_units.py``.
 SUPERVISED_MAX = 100_000
 #: Seconds during which an idle fleet is watched, and between two polls of what runs.
 IDLE_S, LOOK_S = 10.0, 0.1

@@ -9,8 +9,8 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from cli.provision import local_cluster
-from cli.session import ClientSession
+from argosy.cli.provision import local_cluster
+from argosy.cli.session import ClientSession
 from tests.host_logs import HOST_LOGS
 from tests.previous import python_for
 
@@ -58,7 +58,7 @@ class ArgosyCluster:
         command = [
             python_for(self._source),
             "-m",
-            "cli.main",
+            "argosy.cli.main",
             "up",
             "--no-default",
             *options,

@@ -11,9 +11,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from .compose_fleet import ComposeFleet
-from .hollow_apps import FIRST_INGRESS, Application
-from .hollow_fleet import PATIENCE_S
+from .fleets.compose_fleet import ComposeFleet
+from .fleets.hollow_apps import FIRST_INGRESS, Application
+from .fleets.hollow_fleet import PATIENCE_S
 from .lab import Lab
 from .table import Row
 

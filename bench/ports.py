@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import socket
 
-from cli.provision.local_cluster import HTTP, TRANSPORT
+from argosy.cli.provision.local_cluster import HTTP, TRANSPORT
 
 #: Where to look; outgoing connections get their ports above it.
 _LOWEST, _HIGHEST = 8_000, 32_000

@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from . import wrk
-from .idle import cpu_s
 from .lab import QUICK, Lab
+from .overhead.idle import cpu_s
 
 #: The script of the load generator, and the query of its requests.
 WORKS = {"put": ("put.lua", ""), "get": ("get.lua", ""), "quorum": ("get.lua", "?quorum=true")}

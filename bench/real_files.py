@@ -16,26 +16,27 @@ from unittest import mock
 
 import click
 
-from cli.apps.compose import compose_file, read_translator
-from cli.apps.disk import LocalDisk
-from cli.apps.folder import units_of
-from fleet.apps import closed_ports, database_ports, storage, stored_routes
-from fleet.apps import storage_choices as choices
-from fleet.apps.choices import Changes, Choice, Kind
-from fleet.apps.path_volumes import PathRewriter
-from fleet.apps.project import Project, ProjectError
-from fleet.backups.storage import path_volumes
-from fleet.compose import source
-from fleet.container.database_ports import exposed_database
-from fleet.network.resolv_conf import DNS_PORT
-from fleet.troubles import obstacles
-from fleet.unitfile import dialect, names, parser
-from fleet.unitfile.host_ports import is_unbound
-from fleet.unitfile.ingress import routes
-from fleet.unitfile.spec import UnitSpec
-from fleet.unitfile.syntax import UnitFileError
-from fleet.volumes import host_paths
-from fleet.volumes._machine_paths import looks_like_file
+from argosy.cli.apps.projects.compose import compose_file, read_translator
+from argosy.cli.apps.projects.disk import LocalDisk
+from argosy.cli.apps.projects.folder import units_of
+from argosy_core.rules.apps.choices import Changes, Choice, Kind
+from argosy_core.rules.apps.data import storage
+from argosy_core.rules.apps.data import storage_choices as choices
+from argosy_core.rules.apps.data.path_volumes import PathRewriter
+from argosy_core.rules.apps.exposure import closed_ports, database_ports, stored_routes
+from argosy_core.rules.apps.project import Project, ProjectError
+from argosy_core.rules.backups.storage import path_volumes
+from argosy_core.rules.compose import source
+from argosy_core.rules.container.database_ports import exposed_database
+from argosy_core.rules.network.resolv_conf import DNS_PORT
+from argosy_core.rules.troubles.failover import obstacles
+from argosy_core.rules.unitfile import dialect, names, parser
+from argosy_core.rules.unitfile.host_ports import is_unbound
+from argosy_core.rules.unitfile.ingress import routes
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.unitfile.syntax import UnitFileError
+from argosy_core.rules.volumes import host_paths
+from argosy_core.rules.volumes.machine_paths import looks_like_file
 
 from . import self_updates
 
@@ -225,7 +226,7 @@ def _stoppers(result: Judgement) -> dict[str, str]:
 def main(folder: Path, assume_files: bool) -> None:
     """Print the report for all projects below a folder."""
     projects = [path for path in (folder, *sorted(folder.rglob("*"))) if path.is_dir() and compose_file(path)]
-    with mock.patch("cli.apps.compose.LocalDisk", _CompleteDisk) if assume_files else nullcontext():
+    with mock.patch("argosy.cli.apps.projects.compose.LocalDisk", _CompleteDisk) if assume_files else nullcontext():
         results = [judge(project.resolve(), "/".join(project.relative_to(folder).parts)) for project in projects]
     click.echo("\n".join(report(results)))
 

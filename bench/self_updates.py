@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from fleet.apps import storage
-from fleet.apps.clones import isolation
-from fleet.apps.rehearsals import comparison
-from fleet.apps.rehearsals.comparison import Subject
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import databases
+from argosy_core.rules.apps.clones import isolation
+from argosy_core.rules.apps.data import storage
+from argosy_core.rules.apps.rehearsals import comparison
+from argosy_core.rules.apps.rehearsals.comparison import Subject
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import databases
 
 
 class Prospect(NamedTuple):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runners.machine.turn_meter import LONG_S
+from argosy.drivers.machine.turn_meter import LONG_S
 
 from .hosts import ArgosyCluster
 from .table import Row

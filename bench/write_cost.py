@@ -20,13 +20,13 @@ from typing import Any
 from actors.ports import Ports
 from actors.raft_peer import RaftPeer
 from actors.replica.messages import Propose, Watch
-from brain import commands, snapshot
-from brain.keyspace import HISTORY_REVISIONS, OWN_PREFIX, prefix_end
-from brain.locks import SEMAPHORES
-from brain.raft import Config
-from brain.store import Store
+from argosy_core.store import commands, snapshot
+from argosy_core.store.keyspace import HISTORY_REVISIONS, OWN_PREFIX, prefix_end
+from argosy_core.store.locks import SEMAPHORES
+from argosy_core.store.raft import Config
+from argosy_core.store.store import Store
 from kernel.dispatch import MAILBOX_BUDGET, Deadlines, Pending, Runnable, Turn
-from kernel.ports import DiskError, Operations
+from kernel.ports.protocols import DiskError, Operations
 from kernel.system import System
 from transport.router import Router
 

@@ -16,34 +16,35 @@ import click
 
 from actors.blobs.admission import SENDS_MAX
 from actors.network.service_names import FOLLOWED_MAX
-from actors.operator._changes.edits import DEPENDENCIES_MAX
-from actors.operator.commands.deployment.secret_versions import VERSIONS_BYTES_MAX
-from actors.operator.commands.unit._log_sources import LOG_SOURCES_MAX
-from actors.operator.commands.unit.listings import LISTED_MAX
-from actors.operator.troubles import limits as counted_limits
-from actors.operator.troubles import watches
-from cli.etcd_flags import table as etcd_flags
-from cli.main import SECTIONS, cli
-from cli.usage import _summaries
-from cli.usage.help import load_summaries
-from fleet.apps.live_monitoring import WAIT_S_MAX
-from fleet.apps.records import PARTS_MAX, UNITS_MAX
-from fleet.cluster.limits import WARNING_PERCENT, Limit
-from fleet.conflicts import TABLE, Decision, Kind, Rule
-from fleet.programs import PROGRAMS
-from fleet.storage.membership import MEMBERS_MAX
-from fleet.troubles.costs import ADVICE, FAILURES
-from fleet.troubles.kinds import KINDS
-from fleet.unit_identity import KEYS_MAX
-from fleet.unitfile import keys, native, timer
-from fleet.unitfile.container import companion_keys, pods
-from fleet.unitfile.container import keys as container_keys
-from fleet.unitfile.container.private_keys import PRIVATE_KEYS_MAX
-from fleet.version import FEATURES, VERSION
-from host import config
+from argosy.cli.etcd_flags import table as etcd_flags
+from argosy.cli.main import SECTIONS, cli
+from argosy.cli.usage import summaries
+from argosy.cli.usage.help import load_summaries
+from argosy.control.changes.edits import DEPENDENCIES_MAX
+from argosy.control.handlers.deployment.secret_versions import VERSIONS_BYTES_MAX
+from argosy.control.handlers.unit.listings import LISTED_MAX
+from argosy.control.handlers.unit.log_sources import LOG_SOURCES_MAX
+from argosy.control.troubles.doctor import limits as counted_limits
+from argosy.control.troubles.doctor import watches
+from argosy.drivers.resolver.forwarding import FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX
+from argosy.drivers.resolver.server import WAITING_MAX, WAITING_PER_CLIENT_MAX
+from argosy.host import config
+from argosy_core.rules.apps.records import PARTS_MAX, UNITS_MAX
+from argosy_core.rules.apps.releases.live_monitoring import WAIT_S_MAX
+from argosy_core.rules.cluster.limits import WARNING_PERCENT, Limit
+from argosy_core.rules.conflicts import TABLE, Decision, Kind, Rule
+from argosy_core.rules.programs import PROGRAMS
+from argosy_core.rules.storage.membership import MEMBERS_MAX
+from argosy_core.rules.troubles.costs import ADVICE, FAILURES
+from argosy_core.rules.troubles.kinds import KINDS
+from argosy_core.rules.unit_identity import KEYS_MAX
+from argosy_core.rules.unitfile.container import companion_keys, pods
+from argosy_core.rules.unitfile.container import keys as container_keys
+from argosy_core.rules.unitfile.container.private_keys import PRIVATE_KEYS_MAX
+from argosy_core.rules.unitfile.directives import keys, native
+from argosy_core.rules.unitfile.timers import timer
+from argosy_core.rules.version import FEATURES, VERSION
 from metrics.catalogue import CATALOGUE
-from runners.resolver.forwarding import FORWARDS_MAX, FORWARDS_PER_CLIENT_MAX
-from runners.resolver.server import WAITING_MAX, WAITING_PER_CLIENT_MAX
 
 DOCS = Path(__file__).resolve().parent
 REFERENCE = DOCS / "reference"
@@ -467,7 +468,7 @@ def pages() -> dict[Path, str]:
         REFERENCE / "limits.md": page("What a cluster can hold", "the limits in the code", limits()),
         REFERENCE / "problems.md": page("Kinds of problems", "the table of kinds", problems()),
         REFERENCE / "metrics.md": page("Metrics", "the catalogue of metrics", metrics()),
-        _summaries.FILE: "".join(summary_lines(click.Context(cli))),
+        summaries.FILE: "".join(summary_lines(click.Context(cli))),
     }
 
 

@@ -24,10 +24,10 @@ from pykka import messages
 
 from metrics.sample import Sample
 
-from ._pykka import ActorStop
 from .dispatch import default_dispatcher
 from .future import Future
 from .mailbox import Killed, Mailbox, MailboxFullError, Promise
+from .pykka_internals import ActorStop
 from .question import AskTimeout, Question
 from .ref import Ref
 from .registry import Stopped, numbers, register, unregister, urn

@@ -16,9 +16,9 @@ from typing import Any
 
 import pykka
 
-from ._pykka import _Unset
 from .current import current, forbid_blocking
-lazy from ._pykka import OptExcInfo
+from .pykka_internals import _Unset
+lazy from .pykka_internals import OptExcInfo
 
 logger = logging.getLogger("argosy.actor")
 

@@ -14,9 +14,9 @@ from typing import Any, ClassVar, Protocol
 
 from pykka import ActorDeadError
 
-from ._pykka import ActorStop, Envelope
 from .dispatch import Dispatcher, Turn
 from .errors import DeliveryError
+from .pykka_internals import ActorStop, Envelope
 from .task import Asked
 
 

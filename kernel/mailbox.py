@@ -16,11 +16,11 @@ from pykka import ActorDeadError, ActorRegistry
 
 from kernel.errors import ArgosyError
 
-from ._defects import report_if_defect, witness
-from ._pykka import Envelope
+from .defects import report_if_defect, witness
 from .dispatch import Turn
 from .inbox import Inbox, MailboxFullError, lock
 from .messages import Terminated
+from .pykka_internals import Envelope
 from .task import Asked, Promise, Task
 
 logger = logging.getLogger("argosy.actor")

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, ClassVar
 
-from ._defects import witness
+from .defects import witness
 from .dispatch import Cancellable
 from .errors import DeliveryError
 from .mailbox import Mailbox

@@ -7,10 +7,10 @@ from typing import Any
 import pykka
 from pykka import ActorDeadError
 
-from ._pykka import Envelope
 from .address import Address
 from .future import Future
 from .mailbox import Killed, Mailbox
+from .pykka_internals import Envelope
 from .registry import Stopped, urn
 
 

@@ -25,12 +25,12 @@ from typing import Any
 
 from mypy_extensions import mypyc_attr
 
-from ._defects import witness
 from .current import current
+from .defects import witness
 from .dispatch import Turn
-from .guard_reports import Finding, GuardReport
 from .mailbox import Mailbox
-from .ports import KNOCK_S, Disk, DiskError, Net, Operations
+from .ports.guard_reports import Finding, GuardReport
+from .ports.protocols import KNOCK_S, Disk, DiskError, Net, Operations
 
 _Done = Callable[[DiskError | None], None]
 

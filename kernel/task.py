@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Protocol
 
-from ._defects import report_if_defect
+from .defects import report_if_defect
 
 #: Continues a coroutine with a value, or raises an error in it.  Called once, in the actor's own turn.
 type Resume = Callable[[Any, BaseException | None], None]

@@ -9,8 +9,8 @@ from contextlib import ExitStack, suppress
 
 from hypothesis import HealthCheck, Phase, given, settings
 
-from gateway.http.frames import PREFACE
-from gateway.v3.watch import CONNECTION_WATCHES_MAX
+from argosy.gateway.http.frames import PREFACE
+from argosy.gateway.v3.watch import CONNECTION_WATCHES_MAX
 from transport.frames import frame
 
 from .fuzz.apis import http2_frame, request_head

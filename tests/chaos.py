@@ -17,10 +17,10 @@ from pathlib import Path
 
 import click
 
-from cli.demo import application
-from cli.demo.stage import Stage
-from cli.demo.traffic import Traffic, fetch
-from cli.session import ClientSession
+from argosy.cli.demo import application
+from argosy.cli.demo.stage import Stage
+from argosy.cli.demo.traffic import Traffic, fetch
+from argosy.cli.session import ClientSession
 
 from .host_logs import HOST_LOGS
 from .real.cluster import Cluster, Writer, running

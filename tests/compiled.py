@@ -2,7 +2,7 @@
 
 import pytest
 
-from brain import raft
+from argosy_core.store import raft
 
 needs_interpreter = pytest.mark.skipif(
     raft.__file__.endswith(".so"),

@@ -1,6 +1,6 @@
 """A plugin of pytest: a defect or a crash of an actor fails the test during which it occurs.
 
-Actors in the test's own process are seen by :data:`kernel._defects.witness`, and real hosts through their logs. A test
+Actors in the test's own process are seen by :data:`kernel.defects.witness`, and real hosts through their logs. A test
 that causes such an error on purpose has the mark ``provokes("REGEX")``, which allows the errors that match.
 """
 
@@ -11,7 +11,7 @@ from collections.abc import Generator
 
 import pytest
 
-from kernel._defects import witness
+from kernel.defects import witness
 
 from .host_logs import HOST_LOGS
 

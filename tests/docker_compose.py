@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from cli.apps.compose import VERSION_MIN
+from argosy.cli.apps.projects.compose import VERSION_MIN
 
 from . import conda
 

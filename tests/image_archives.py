@@ -9,7 +9,7 @@ import random
 import tarfile
 from pathlib import Path
 
-from fleet.images.manifest import digest_of
+from argosy_core.rules.images.manifest import digest_of
 
 MIB = 1024 * 1024
 

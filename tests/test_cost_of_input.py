@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from fleet.unitfile.names import NameError_, expand
+from argosy_core.rules.unitfile.names import NameError_, expand
 from transport.codec import encode
 
 from .fuzz import apis

@@ -6,15 +6,15 @@ import sys
 import pytest
 
 from bench import defects as bench_defects
-from kernel._defects import Witness
+from kernel.defects import Witness
 
 from .host_logs import HostLogs
 from .test_tidy import ROOT
 
 ACTORS = """
 import logging, pytest
-from cli.output.host_log import log_to_stderr
-from kernel._defects import suppress_and_report
+from argosy.cli.output.host_log import log_to_stderr
+from kernel.defects import suppress_and_report
 from kernel.actor import Killed
 from tests.kernel.test_defects import Worker
 from tests.kernel.world import simulated

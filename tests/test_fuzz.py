@@ -8,8 +8,8 @@ from pathlib import Path
 import cbor2
 import pytest
 
-from brain import snapshot
-from brain.wal import DamagedLogError
+from argosy_core.store import snapshot
+from argosy_core.store.wal import DamagedLogError
 
 from .fuzz import apis
 from .fuzz.inputs import run

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from argosy_core.rules.version import VERSION
 from docs.generate_reference import OptionTables, anchor, descriptions, options_once, pages, prose, table
-from fleet.version import VERSION
 
 from .test_tidy import ROOT
 

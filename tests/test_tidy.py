@@ -60,7 +60,7 @@ OPERATOR_FLOORS = """
 
     table control agent_control
 """.split()
-#: The same for the folders of ``fleet/``.
+#: The same for the folders of ``argosy_core/rules/``.
 FLEET_FLOORS = """
     records unitfile images network cluster ingress storage reach steering volumes container deploy updates figures
     scheduling monitoring files apps backups standby troubles retirement notify events settings rebuild compose
@@ -77,26 +77,26 @@ OPTIONAL = re.compile(r".*\.(backups?|rebuild|clones?|rehearsals|updates?|_?prev
 #: Those that the core may import all the same; see docs/decisions/code.md#the-core-knows-no-optional-feature.
 KNOWN_TO_CORE = {
     "actors.unit.hooks.backup",
-    "fleet.apps.rehearsals.records",
-    "fleet.backups.port",
-    "fleet.records.updates",
-    "fleet.updates.distribution",
-    "kernel.backups",
+    "argosy_core.rules.apps.rehearsals.records",
+    "argosy_core.rules.backups.port",
+    "argosy_core.rules.records.updates",
+    "argosy_core.rules.updates.distribution",
+    "kernel.ports.backups",
 }
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}
 #: Packages without a clock, a socket or a random source; time comes through ports.
 PURE = {"brain": set[str](), "fleet": set[str](), "actors": set[str]()}
 #: Modules of ``kernel`` that are the real implementation of a port.
 ADAPTERS = {
-    "kernel/atomic_file.py",
+    "kernel/util/atomic_file.py",
     "kernel/dispatch.py",
     "kernel/future.py",
     "kernel/inbox.py",
-    "kernel/mutex.py",
+    "kernel/util/mutex.py",
     "kernel/registry.py",
     "kernel/current.py",
     "kernel/sim.py",
-    "kernel/unix_http.py",
+    "kernel/util/unix_http.py",
 }
 PURE_KERNEL = {
     "backoff",
@@ -226,7 +226,7 @@ def test_an_upward_import_is_noticed_in_a_function_and_through_a_package(stateme
 
 
 def test_the_folders_of_fleet_import_only_from_lower_floors() -> None:
-    """What a module directly in ``fleet/`` imports counts for the folders that use it."""
+    """What a module directly in ``argosy_core/rules/`` imports counts for the folders that use it."""
     files = files_by_name(modules("fleet"))
     loose = {name for name, (path, _) in files.items() if path.parent.name == "fleet"}
     floor = {name: floor_of(name, "fleet", FLEET_FLOORS) for name in files.keys() - loose}
@@ -314,7 +314,7 @@ def silent_handlers(tree: ast.Module) -> Iterator[int]:
 
 def test_no_actor_swallows_a_defect() -> None:
     silent = [f"{path}:{line}" for path, tree in modules("actors") for line in silent_handlers(tree)]
-    assert not silent, "begin these with report_if_defect(error), or use suppress_and_report() of kernel/_defects.py"
+    assert not silent, "begin these with report_if_defect(error), or use suppress_and_report() of kernel/defects.py"
 
 
 @pytest.mark.parametrize(
@@ -420,26 +420,26 @@ def test_no_file_is_unused() -> None:
     """Each module is imported by another one, or is an entry point."""
     entry_points = {
         "argosy.__main__",
-        "cli.main",
-        "cli.etcd",
-        "cli.provision.image_package",
-        "cli.apps.backups.__main__",
-        "host.backup",
-        "host.removal",
-        "runners.backup.tracer",
-        "runners.ceph.bindings.__main__",
-        "runners.shim.__main__",
-        "runners.notify.__main__",
-        "runners.resolver.__main__",
-        "runners.steering.__main__",
-        "runners.sim.names",
-        "runners.systemd.__main__",
-        "runners.container_guard",
-        "runners.sim.network",
-        "runners.sim.pauses",
-        "runners.sim.processes",
-        "runners.sim.replicated",
-        "runners.sim.volumes",
+        "argosy.cli.main",
+        "argosy.cli.etcd",
+        "argosy.cli.provision.image_package",
+        "argosy.cli.apps.backups.__main__",
+        "argosy.host.backup",
+        "argosy.host.removal",
+        "argosy.drivers.backup.tracer",
+        "argosy.drivers.ceph.bindings.__main__",
+        "argosy.drivers.shim.__main__",
+        "argosy.drivers.notify.__main__",
+        "argosy.drivers.resolver.__main__",
+        "argosy.drivers.steering.__main__",
+        "tests.sim.ports.names",
+        "argosy.drivers.systemd.__main__",
+        "argosy.drivers.container_guard",
+        "tests.sim.ports.network",
+        "tests.sim.ports.pauses",
+        "tests.sim.ports.processes",
+        "tests.sim.ports.replicated",
+        "tests.sim.ports.volumes",
         "kernel.sim",
     }
     names: set[str] = set()
@@ -464,8 +464,8 @@ def test_no_file_is_unused() -> None:
 
 def test_message_numbers_are_unique_and_stable() -> None:
     """What crosses hosts has a number that is never given to another type."""
-    import actors.host_actors  # noqa: F401 - these two register everything
-    import gateway.relay  # noqa: F401
+    import argosy.gateway.relay  # noqa: F401
+    import argosy.host.host_actors  # noqa: F401 - these two register everything
     from transport.codec import _by_number
 
     known = {
@@ -513,7 +513,7 @@ def test_installed_packages_have_exact_versions() -> None:
 
 def test_the_table_of_states_in_the_docs_is_the_code() -> None:
     """docs/reference/units.md draws the state machine that runs."""
-    from fleet.service_types import ACTIVE, TRANSITIONS
+    from argosy_core.rules.service_types import ACTIVE, TRANSITIONS
 
     text = (ROOT / "docs" / "reference" / "units.md").read_text()
     for sub, after in TRANSITIONS.items():

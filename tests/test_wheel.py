@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cli.console import libraries
-from cli.provision import package
-from gateway.page_files import FOLDER
+from argosy.cli.console import libraries
+from argosy.cli.provision import package
+from argosy.gateway.page_files import FOLDER
 
 from .test_tidy import PACKAGES
 from .wheels import build_wheel
@@ -39,7 +39,7 @@ def test_the_wheel_runs_without_the_checkout(wheel: Path, tmp_path: Path) -> Non
     page = [path.relative_to(FOLDER) for path in FOLDER.rglob("*.*")]
     assert Path("index.html") in page and all((tmp_path / "gateway" / "page" / name).exists() for name in page)
     code = (
-        f"import sys; sys.path.insert(0, {str(tmp_path)!r}); import cli.main as m\n"
+        f"import sys; sys.path.insert(0, {str(tmp_path)!r}); import argosy.cli.main as m\n"
         "for load in m.COMMANDS.values(): load()\n"
         "print(m.__file__)"
     )
@@ -52,7 +52,9 @@ def test_the_wheel_brings_the_script_for_graphs_and_does_not_require_plotly(whee
         archive.extractall(tmp_path)
     (installed,) = metadata.distributions(path=[str(tmp_path)])
     assert not [text for text in installed.requires if text.startswith("plotly") and "extra" not in text]
-    code = "import os; from cli.console.libraries import find; print(os.path.abspath(find('/ui/vendor/plotly.js')))"
+    code = (
+        "import os; from argosy.cli.console.libraries import find; print(os.path.abspath(find('/ui/vendor/plotly.js')))"
+    )
     script = Path(subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True).strip())
     assert script.is_relative_to(tmp_path)
     assert "plotly.js v" in script.read_text()[:100]

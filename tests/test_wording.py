@@ -16,20 +16,20 @@ from .test_tidy import PACKAGES, ROOT, modules, nodes
 #: On the worker that has read the files already.
 pytestmark = pytest.mark.xdist_group("tidy")
 #: These folders drive other programs, and must read their output.
-DRIVERS = ("runners/", "cli/provision/", "cli/demo/")
+DRIVERS = ("runners/", "argosy/cli/provision/", "argosy/cli/demo/")
 #: The functions that may look into a message, each with the reason.
 ALLOWED = {
-    "fleet/causes.py:cause_of_old_message": "a record of a host before 0.6.0",
-    "fleet/records/units.py:is_loss": "a record of a host before 0.6.0",
-    "fleet/records/units.py:is_failure": "a record of a host before 0.6.0",
-    "cli/commands/_app_output.py:_is_partly_undone": "a record of a host before 0.6.0",
+    "argosy_core/rules/causes.py:cause_of_old_message": "a record of a host before 0.6.0",
+    "argosy_core/rules/records/units.py:is_loss": "a record of a host before 0.6.0",
+    "argosy_core/rules/records/units.py:is_failure": "a record of a host before 0.6.0",
+    "argosy/cli/commands/apps/output.py:_is_partly_undone": "a record of a host before 0.6.0",
     "actors/operator/verb.py:is_unknown_verb": "the answer of an older host",
-    "cli/apps/compose.py:config": "the output of Docker Compose",
+    "argosy/cli/apps/projects/compose.py:config": "the output of Docker Compose",
     "transport/ssh_tunnel.py:could_ask_user": "the output of ssh",
-    "kernel/documents.py:load_toml": "the error of a library",
-    "actors/operator/commands/traffic/routes.py:_note_outdated": "the code before the colon of a machine's problem",
-    "fleet/apps/wording.py:about_unit": "only grammar: a name replaces the pronoun in a sentence for people",
-    "fleet/troubles/machines.py:_of_problem": "the uses of a full disk, which released hosts store in this form",
+    "kernel/util/documents.py:load_toml": "the error of a library",
+    "argosy/control/handlers/traffic/routes.py:_note_outdated": "the code before the colon of a machine's problem",
+    "argosy_core/rules/apps/wording.py:about_unit": "only grammar: a name replaces the pronoun in a sentence for people",
+    "argosy_core/rules/troubles/infrastructure/machines.py:_of_problem": "the uses of a full disk, which released hosts store in this form",
 }
 MESSAGE = re.compile(
     r"(^|\.)(reason|why|problem|detail|failure|refusal|relapse|complaint)$|^str\(\w*(error|refusal)\)$"
@@ -85,7 +85,7 @@ def test_no_code_decides_by_the_wording_of_a_message() -> None:
 
 
 def test_no_page_decides_by_the_wording_of_a_message() -> None:
-    scripts = list((ROOT / "gateway/page").rglob("*.js"))
+    scripts = list((ROOT / "argosy/gateway/page").rglob("*.js"))
     assert scripts and [path.name for path in scripts if IN_SCRIPTS.search(path.read_text())] == []
 
 

@@ -21,7 +21,7 @@ lazy import selectors
 
 from msgspec import Struct
 
-from kernel.host_port import split_host_port
+from kernel.util.host_port import split_host_port
 
 from .codec import FrameError, decode, encode, pack, unpack
 from .errors import RemoteError

@@ -15,7 +15,7 @@ from msgspec import Struct, to_builtins
 from msgspec.structs import astuple
 from mypy_extensions import mypyc_attr
 
-from kernel import cbor
+from kernel.util import cbor
 
 #: How deep a message may nest.
 DEPTH_MAX: Final = 24

@@ -10,10 +10,10 @@ import os
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kernel.documents import Value, dump_toml, load_toml
-from kernel.text import TextError
-from kernel.text_file import read_text
-lazy from kernel.atomic_file import write_atomically
+from kernel.util.documents import Value, dump_toml, load_toml
+from kernel.util.text import TextError
+from kernel.util.text_file import read_text
+lazy from kernel.util.atomic_file import write_atomically
 
 from . import tls
 from .ssh_tunnel import Tunnel

@@ -8,7 +8,7 @@ import time
 from collections import OrderedDict
 from contextlib import suppress
 
-from kernel.guard_reports import PREFIX, REPORT_BYTES_MAX, Finding, GuardReport, decode
+from kernel.ports.guard_reports import PREFIX, REPORT_BYTES_MAX, Finding, GuardReport, decode
 
 #: Guards whose last reports are kept.  One that is forgotten merely gives no evidence.
 GUARDS_MAX = 16_384

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import NamedTuple
 
-from kernel.host_port import host_of, split_host_port
+from kernel.util.host_port import host_of, split_host_port
 
 from .codec import FrameError
 from .frames import FrameReader, frame

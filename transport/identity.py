@@ -11,8 +11,8 @@ import datetime
 from collections.abc import Callable
 from pathlib import Path
 
-from kernel import presence
 from kernel.errors import ArgosyError
+from kernel.util import presence
 
 from . import ca, tls
 from .tls import IdentityError

@@ -16,8 +16,8 @@ import time
 from contextlib import suppress
 from typing import NamedTuple
 
-from kernel.host_port import split_host_port
-from kernel.ports import KNOCK_S
+from kernel.ports.protocols import KNOCK_S
+from kernel.util.host_port import split_host_port
 
 #: Seconds for which the addresses of a host name are used without another look-up.
 _NAME_S = 60.0

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from kernel.errors import code_of
-from kernel.unix_http import UnixConnection
+from kernel.util.unix_http import UnixConnection
 
 from .client import ClientTimeout, Inquiry, UnreachableError
 from .codec import FrameError, decode, encode, pack, unpack

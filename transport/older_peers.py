@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from kernel.host_port import host_of
+from kernel.util.host_port import host_of
 
 from .codec import decode, encode, pack, unpack
 from .frames import frame

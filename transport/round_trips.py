@@ -8,7 +8,7 @@ import struct
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from kernel.host_port import split_host_port
+from kernel.util.host_port import split_host_port
 
 from .stream import connect
 

@@ -23,7 +23,7 @@ from kernel.actor import AskTimeout
 from kernel.dispatch import Dispatcher
 from kernel.errors import code_of
 from kernel.future import Future
-from kernel.ports import Net
+from kernel.ports.protocols import Net
 from kernel.system import System
 from metrics.sample import Sample
 

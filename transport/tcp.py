@@ -22,9 +22,9 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
-from kernel.backoff import Backoff
-from kernel.guard_reports import GuardReport
-from kernel.host_port import join_host_port, split_host_port
+from kernel.ports.guard_reports import GuardReport
+from kernel.util.backoff import Backoff
+from kernel.util.host_port import join_host_port, split_host_port
 from metrics.sample import Sample
 
 from .attendant import Attendant

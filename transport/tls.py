@@ -16,8 +16,8 @@ lazy import hashlib
 lazy import tempfile
 
 from kernel.errors import ExpectedError
-lazy from kernel import presence
-lazy from kernel.atomic_file import write_atomically
+lazy from kernel.util import presence
+lazy from kernel.util.atomic_file import write_atomically
 
 _MEMORY = "/dev/shm"  # noqa: S108 - only for files without a name
 

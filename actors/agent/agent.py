@@ -17,11 +17,11 @@ from typing import Any
 from msgspec import ValidationError, convert
 from msgspec.structs import replace
 
-from brain.store import Item, StoreError
-from fleet.cluster._standby import servers
-from fleet.cluster.leases import LEASE_S, RENEW_SHARE, FleetSize
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.leases import LEASE_S, RENEW_SHARE, FleetSize
+from argosy_core.rules.cluster.standby import servers
+from argosy_core.store.store import Item, StoreError
 from kernel.actor import Actor, handles
+from kernel.defects import report_if_defect
 from kernel.errors import ExpectedError
 from kernel.mailbox import Promise
 from metrics.sample import Sample
@@ -51,12 +51,12 @@ from ..replica.messages import (
     Unwatch,
     Watch,
 )
-from ._roll_call import RollCall
 from .errors import NotAllowed, UnknownAgent
 from .followers import Followers
 from .messages import WATCHES_MAX, AgentPropose, AgentRange, AgentReads, AgentStatus, LeaseRests, VoterStatus, unpacked
 from .read_batches import ReadBatches
 from .read_window import ReadWindow
+from .roll_call import RollCall
 from .shared_ranges import is_shared
 from .stream_client import StreamClient, VoterLink
 from .urgency import is_urgent_read

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from brain.store import Change, Event, StoreError
-from fleet.problem_codes import ProblemCode
+from argosy_core.rules.problem_codes import ProblemCode
+from argosy_core.store.store import Change, Event, StoreError
 from kernel.actor import Actor, Timer
 from kernel.mailbox import Promise
 

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from brain.commands import PutView
-from brain.store import Store, prefix_end
-from fleet.ingress.certificates import ACCOUNT, BUNDLES, CERTIFICATES, ORDERS
-from fleet.ingress.floating import FLOATING
-from fleet.ingress.front import FRONT
-from fleet.ingress.pauses import PAUSES
-from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation, RouteRecord
-from fleet.records import PLACES, STATES, key_of
-from fleet.records._sides import unit_of
-from fleet.steering.records import STEERING
-from fleet.unitfile.ingress.passwords import secrets_in
+from argosy_core.rules.ingress.certificates.records import ACCOUNT, BUNDLES, CERTIFICATES, ORDERS
+from argosy_core.rules.ingress.floating import FLOATING
+from argosy_core.rules.ingress.front import FRONT
+from argosy_core.rules.ingress.pauses import PAUSES
+from argosy_core.rules.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, UNIT, Confirmation, RouteRecord
+from argosy_core.rules.records import PLACES, STATES, key_of
+from argosy_core.rules.records.sides import unit_of
+from argosy_core.rules.steering.records import STEERING
+from argosy_core.rules.unitfile.ingress.passwords import secrets_in
+from argosy_core.store.commands import PutView
+from argosy_core.store.store import Store, prefix_end
 
 #: Ranges that every agent may read; none contains a private key.
 READABLE = (ROUTES, SERVING, CONFIRMATIONS, CERTIFICATES, ACCOUNT, ORDERS, CONFIG, FRONT, FLOATING, STEERING, PAUSES)

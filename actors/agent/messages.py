@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 from msgspec.structs import astuple, replace
 
-from brain.store import Item
-from fleet.records import REMOVED, key_of
+from argosy_core.rules.records import REMOVED, key_of
+from argosy_core.store.store import Item
 from transport.codec import wire
 
 from ..replica.messages import ReplicaStatus
-from ._own_keys import is_own
+from .own_keys import is_own
 
 #: Seconds after which a voter answers a request of a stream, even without events.
 STREAM_WAIT_S = 500.0

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
-from brain.store import Event, Store, StoreError
-from brain.watch import HistoryIndex, WatchHub, part_of
+from argosy_core.store.store import Event, Store, StoreError
+from argosy_core.store.watch import HistoryIndex, WatchHub, part_of
 
 from .shared_ranges import encode_event
 

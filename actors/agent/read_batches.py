@@ -10,7 +10,7 @@ from itertools import islice
 
 from msgspec import DecodeError, convert
 
-from brain.store import Item, StoreError
+from argosy_core.store.store import Item, StoreError
 from kernel.mailbox import Promise
 from kernel.turns import Turns
 

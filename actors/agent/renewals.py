@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
-from brain.store import Store
-from fleet.cluster.leases import LEASE_S
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.store.store import Store
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 
 from ..replica.messages import NO_LEADER, KeepAlive, Query, ReplicaError
 from ..store_client import StoreClient
-from ._own_keys import has_lease
+from .own_keys import has_lease
 
 #: Seconds for which renewals are collected: short compared with a TTL, which counts from the machine's request.  The
 #: longer leases of a large fleet allow this share of their TTL.

@@ -16,18 +16,15 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import to_builtins
 
-from brain import commands, kv, locks
-from brain.commands import Command, Compare, CompareView, LockView, Operation, PutView, TxnView
-from brain.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
-from fleet.apps.records import APPS
-from fleet.cluster.lineage import LINEAGE
-from fleet.cluster.stalls import STALLS
-from fleet.deploy.rollout import Phase
-from fleet.endpoints import is_valid, stays_in
-from fleet.files.records import version_in
-from fleet.images.holders import HOLDERS, ImageHolders
-from fleet.network import attachments
-from fleet.network.records import (
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.cluster.lineage import LINEAGE
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.deploy.rollout import Phase
+from argosy_core.rules.endpoints import is_valid, stays_in
+from argosy_core.rules.files.records import version_in
+from argosy_core.rules.images.holders import HOLDERS, ImageHolders
+from argosy_core.rules.network import attachments
+from argosy_core.rules.network.records import (
     CONFIG,
     MEMBERS,
     NETWORK,
@@ -39,7 +36,7 @@ from fleet.network.records import (
     SubnetRecord,
     names_in_member_key,
 )
-from fleet.records import (
+from argosy_core.rules.records import (
     AGENTS,
     ALIVE,
     BY_UPDATER,
@@ -71,16 +68,19 @@ from fleet.records import (
     names_in,
     names_in_endpoint_key,
 )
-from fleet.records._sides import unit_of
-from fleet.storage.cluster import CLIENT_KEY, STORAGE
-from fleet.unitfile import names, parser, secrets
-from fleet.updates.rounds import ROUND
+from argosy_core.rules.records.sides import unit_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY, STORAGE
+from argosy_core.rules.unitfile import names, parser, secrets
+from argosy_core.rules.updates.rounds import ROUND
+from argosy_core.store import commands, kv, locks
+from argosy_core.store.commands import Command, Compare, CompareView, LockView, Operation, PutView, TxnView
+from argosy_core.store.store import OWN_PREFIX, Store, StoreError, is_well_formed, prefix_end
 from transport.handshake import AGENT
 
 from ..store_client import to_json
 from . import ingress_rights, volume_rights
-from ._own_keys import has_lease, is_own, is_own_endpoint, own_keys
 from .errors import NotAllowed
+from .own_keys import has_lease, is_own, is_own_endpoint, own_keys
 
 #: Ranges that every agent may read: leases of machines, endpoints, releases, the reboot lock, storage, the network.
 _SHARED = (

@@ -12,14 +12,14 @@ from typing import Any
 from msgspec import ValidationError, convert
 from msgspec.structs import asdict, replace
 
-from brain import commands
-from brain.commands import Command
-from brain.store import Store, StoreError, is_well_formed
-from fleet.apps.records import AppRecord
-from fleet.apps.synced import for_agents
-from fleet.cluster.leases import FleetSize, is_large_fleet
-from fleet.files.records import version_in
-from fleet.records import AGENTS, REMOVED, AgentRecord
+from argosy_core.rules.apps.records import AppRecord
+from argosy_core.rules.apps.releases.synced import for_agents
+from argosy_core.rules.cluster.leases import FleetSize, is_large_fleet
+from argosy_core.rules.files.records import version_in
+from argosy_core.rules.records import AGENTS, REMOVED, AgentRecord
+from argosy_core.store import commands
+from argosy_core.store.commands import Command
+from argosy_core.store.store import Store, StoreError, is_well_formed
 from kernel.actor import handles
 from kernel.mailbox import Promise
 from metrics.sample import Sample
@@ -39,7 +39,6 @@ from ..replica.messages import (
 from ..secret_keys import Decrypt, readable_piece
 from ..store_client import StoreClient
 from . import rights
-from ._own_keys import has_lease
 from .errors import NotAllowed, UnknownAgent
 from .messages import (
     ANSWER_BYTES_MAX,
@@ -57,6 +56,7 @@ from .messages import (
     removal_request,
     unpacked,
 )
+from .own_keys import has_lease
 from .read_rounds import ReadRounds
 from .renewals import Renewals
 from .shared_ranges import is_shared, read_ranges

@@ -10,10 +10,10 @@ from collections.abc import Iterable
 
 from msgspec import Raw, msgpack
 
-from brain.store import Change, Event, Item, Store
-from fleet.network.records import MEMBERS, SUBNETS
-from fleet.network.services import ALIASES, SERVICES
-from fleet.records import ENDPOINTS
+from argosy_core.rules.network.records import MEMBERS, SUBNETS
+from argosy_core.rules.network.services import ALIASES, SERVICES
+from argosy_core.rules.records import ENDPOINTS
+from argosy_core.store.store import Change, Event, Item, Store
 
 from .messages import ANSWER_BYTES_MAX, KeyRange
 

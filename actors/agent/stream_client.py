@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 
 from msgspec import convert
 
-from brain.store import Event
-from kernel._defects import report_if_defect
+from argosy_core.store.store import Event
+from kernel.defects import report_if_defect
 from kernel.turns import Turns
 
 from .followers import Followers, event_from_wire

@@ -9,8 +9,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from brain.store import Event, StoreError
-from kernel._defects import report_if_defect
+from argosy_core.store.store import Event, StoreError
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 from transport.router import first_number
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from brain import commands
-from brain.commands import Operation, PutView, TxnView
-from brain.store import Change, Event
-from fleet.cluster.stalls import STALLS
-from fleet.ingress.pauses import PAUSES
-from fleet.ingress.records import CONFIRMATIONS, SERVING
-from fleet.network.records import MEMBERS, names_in_member_key
-from fleet.records import ALIVE, ENDPOINTS, ORDERS, PLACES, STATES, key_of
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.ingress.pauses import PAUSES
+from argosy_core.rules.ingress.records import CONFIRMATIONS, SERVING
+from argosy_core.rules.network.records import MEMBERS, names_in_member_key
+from argosy_core.rules.records import ALIVE, ENDPOINTS, ORDERS, PLACES, STATES, key_of
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation, PutView, TxnView
+from argosy_core.store.store import Change, Event
 
-from ._own_keys import is_own_endpoint
+from .own_keys import is_own_endpoint
 
 _VITAL = (PLACES, ORDERS, ALIVE, STALLS)
 #: What the stored form of an endpoint contains unless it is withdrawn.

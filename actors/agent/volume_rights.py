@@ -9,15 +9,23 @@ import re
 
 import msgspec
 
-from brain import commands
-from brain.commands import Operation, PutView
-from brain.store import Item, Store, prefix_end
-from fleet.records import PLACES, VOLUME_OPERATIONS, VOLUMES, PlaceRecord, VolumeOperation, key_of, name_in
-from fleet.storage._links import UNREACHED, Unreached
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, SERVER_SEED, StorageCluster
-from fleet.storage.doubts import DOUBTS, PADDING, TESTIMONIES, Testimony, host_doubt
-from fleet.storage.snapshots import SNAPSHOTS
-from fleet.storage.volumes import CLIENTS, REFUSAL_CHARS_MAX, REPLICATED, USAGE, Clients, ReplicatedVolume, VolumeUsage
+from argosy_core.rules.records import PLACES, VOLUME_OPERATIONS, VOLUMES, PlaceRecord, VolumeOperation, key_of, name_in
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER, SERVER_SEED, StorageCluster
+from argosy_core.rules.storage.doubts import DOUBTS, PADDING, TESTIMONIES, Testimony, host_doubt
+from argosy_core.rules.storage.links import UNREACHED, Unreached
+from argosy_core.rules.storage.snapshots import SNAPSHOTS
+from argosy_core.rules.storage.volumes import (
+    CLIENTS,
+    REFUSAL_CHARS_MAX,
+    REPLICATED,
+    USAGE,
+    Clients,
+    ReplicatedVolume,
+    VolumeUsage,
+)
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation, PutView
+from argosy_core.store.store import Item, Store, prefix_end
 
 PREFIXES = (REPLICATED, CLIENTS, USAGE, SNAPSHOTS, DOUBTS, TESTIMONIES, UNREACHED)
 _ADDRESS = re.compile(r"[\w.:\[\]-]{1,64}:\d{1,5}/[1-9]\d{0,19}", re.ASCII)

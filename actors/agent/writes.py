@@ -10,22 +10,22 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from brain import commands
-from brain.commands import Command, CompareView, Operation, TxnView
-from brain.kv import TXN_OPERATIONS_MAX, TXN_TOTAL_MAX
-from brain.store import Store, StoreError
-from fleet.cluster.leases import is_large_fleet
-from fleet.ingress.records import CONFIRMATIONS
-from fleet.records import PLACES, STATES, key_of
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.leases import is_large_fleet
+from argosy_core.rules.ingress.records import CONFIRMATIONS
+from argosy_core.rules.records import PLACES, STATES, key_of
+from argosy_core.store import commands
+from argosy_core.store.commands import Command, CompareView, Operation, TxnView
+from argosy_core.store.kv import TXN_OPERATIONS_MAX, TXN_TOTAL_MAX
+from argosy_core.store.store import Store, StoreError
 from kernel.actor import Timer
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 
 from ..replica.messages import BUSY, TOO_LARGE, Query, ReplicaError
 from ..store_client import StoreClient
 from . import ingress_rights, rights
-from ._own_keys import is_own_endpoint
 from .errors import NotAllowed
+from .own_keys import is_own_endpoint
 from .urgency import serves_stop
 
 #: Commands of one agent server that may be in flight; transactions that arrive meanwhile form the next batch.

@@ -6,11 +6,11 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from fleet.notify.damping import ENTRIES_MAX
-from fleet.troubles.discretion import restic_error
-from fleet.troubles.trouble import Kind, Trouble, Troubles
-from kernel._defects import report_if_defect
+from argosy_core.rules.notify.damping import ENTRIES_MAX
+from argosy_core.rules.troubles.discretion import restic_error
+from argosy_core.rules.troubles.trouble import Kind, Trouble, Troubles
 from kernel.actor import Actor
+from kernel.defects import report_if_defect
 
 from ..operator.verbs import unit as unit_verbs
 

@@ -11,10 +11,10 @@ from itertools import islice
 
 from msgspec import Struct
 
-from fleet.backups import listing_pages
+from argosy_core.rules.backups import listing_pages
 from kernel.actor import Actor
-from kernel.backups import ListingProgress, Repository, Snapshot
-from kernel.ports import VolumeError, Volumes
+from kernel.ports.backups import ListingProgress, Repository, Snapshot
+from kernel.ports.protocols import VolumeError, Volumes
 
 #: Seconds for which a request waits for the end of its listing.
 _POLL_S = 1.0

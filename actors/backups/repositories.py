@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
-from brain.store import Store, prefix_end
-from fleet.backups.volume_backups import opened, read_only, repository_in, secrets_of
-from fleet.rebuild.records import REBUILD, is_held
-from fleet.records import SECRETS, UNITS, UnitRecord, key_of, name_in
-from fleet.troubles.overdue_backups import is_backup
-from fleet.unitfile import parser
-from kernel.backups import Repository
+from argosy_core.rules.backups.volume_backups import opened, read_only, repository_in, secrets_of
+from argosy_core.rules.rebuild.records import REBUILD, is_held
+from argosy_core.rules.records import SECRETS, UNITS, UnitRecord, key_of, name_in
+from argosy_core.rules.troubles.data.overdue_backups import is_backup
+from argosy_core.rules.unitfile import parser
+from argosy_core.store.store import Store, prefix_end
 from kernel.errors import Missing
+from kernel.ports.backups import Repository
 
 from ..replica.messages import Query
 from ..secret_keys import Decrypt

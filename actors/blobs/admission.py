@@ -10,7 +10,7 @@ from collections import deque
 
 from kernel.errors import Failed
 from kernel.mailbox import Promise
-from kernel.ports import Net
+from kernel.ports.protocols import Net
 from kernel.turns import Turns
 
 #: The most links that are busy with pieces, together with the requests whose pieces are being read.

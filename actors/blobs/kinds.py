@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fleet.updates.release import MANIFEST_BYTES_MAX
+from argosy_core.rules.updates.release import MANIFEST_BYTES_MAX
 from kernel.errors import BadRequest
 
 #: The number of chunks of a release that a transfer requests at once, and the most that a host accepts.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kernel._defects import report_if_defect
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 from kernel.turns import Turns
 

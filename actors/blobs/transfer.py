@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from kernel._defects import report_if_defect
+from kernel.defects import report_if_defect
 from kernel.errors import ArgosyError, code_of
 from kernel.turns import Turns
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from brain.store import Event
-from fleet.events.rows import Loss, Why
-from fleet.records import ALIVE, STATES
+from argosy_core.rules.events.rows import Loss, Why
+from argosy_core.rules.records import ALIVE, STATES
+from argosy_core.store.store import Event
 
 #: Changes in a minute of each kind of record; states with signs of trouble are a kind of their own.
 CHANGES_MAX = 10_000

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from fleet.events.port import Found, Head, Stretch
-from fleet.events.rows import Selection
+from argosy_core.rules.events.port import Found, Head, Stretch
+from argosy_core.rules.events.rows import Selection
 
 #: Events in one write, and in memory while the disk is full; the oldest ones then become a gap.
 WRITTEN_ROWS_MAX = 2_000

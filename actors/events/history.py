@@ -10,18 +10,28 @@ from typing import Any
 
 import msgspec
 
-from brain import locks
-from brain.keyspace import OWN_PREFIX
-from brain.locks import Group
-from brain.store import Event, Item, Store
-from fleet import records
-from fleet.apps.records import APPS, AppRecord, owner_of
-from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.events import machines, operations, units
-from fleet.events.rows import COMMAND, EventRow, Level, Note, template_of
-from fleet.ingress import certificates
-from fleet.operations import SOURCES
-from fleet.records import ALIVE, AUDIT, MACHINES, STATES, UNITS, AuditEntry, MachineRecord, UnitRecord, key_of
+from argosy_core.rules import records
+from argosy_core.rules.apps.records import APPS, AppRecord, owner_of
+from argosy_core.rules.deploy.restart import RESTARTS, RestartRecord
+from argosy_core.rules.events import machines, operations, units
+from argosy_core.rules.events.rows import COMMAND, EventRow, Level, Note, template_of
+from argosy_core.rules.ingress.certificates import records as certificates
+from argosy_core.rules.operations import SOURCES
+from argosy_core.rules.records import (
+    ALIVE,
+    AUDIT,
+    MACHINES,
+    STATES,
+    UNITS,
+    AuditEntry,
+    MachineRecord,
+    UnitRecord,
+    key_of,
+)
+from argosy_core.store import locks
+from argosy_core.store.keyspace import OWN_PREFIX
+from argosy_core.store.locks import Group
+from argosy_core.store.store import Event, Item, Store
 
 from ..replica.state import Replica
 

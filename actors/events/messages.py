@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fleet.events.rows import Selection
+from argosy_core.rules.events.rows import Selection
 
 RECORDER = "events"
 

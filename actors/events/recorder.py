@@ -14,13 +14,13 @@ from typing import Any
 
 import msgspec
 
-from brain.keyspace import OWN_PREFIX
-from brain.store import Event, prefix_end
-from fleet.events.port import ArchiveError, EventArchive, Found, Head, Stretch
-from fleet.events.rows import KEPT_S, EventRow, Loss, Selection, utc
-from kernel._defects import report_if_defect
+from argosy_core.rules.events.port import ArchiveError, EventArchive, Found, Head, Stretch
+from argosy_core.rules.events.rows import KEPT_S, EventRow, Loss, Selection, utc
+from argosy_core.store.keyspace import OWN_PREFIX
+from argosy_core.store.store import Event, prefix_end
 from kernel.actor import handles
-from kernel.ports import Clock
+from kernel.defects import report_if_defect
+from kernel.ports.protocols import Clock
 from transport.router import Router
 
 from ..operator.verbs import cluster as cluster_verbs

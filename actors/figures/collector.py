@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import msgspec
 
-from fleet.figures.board import Board, Report, interval_s
-from fleet.records import AGENTS
+from argosy_core.rules.figures.board import Board, Report, interval_s
+from argosy_core.rules.records import AGENTS
 from kernel.actor import Ref, handles
 from kernel.errors import BadRequest
-from kernel.ports import Clock
+from kernel.ports.protocols import Clock
 from transport.router import FromAgent
 
-from ..agent._own_keys import is_known
 from ..agent.errors import UnknownAgent
+from ..agent.own_keys import is_known
 from ..operator.command import Command
 from ..store_client import StoreClient
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fleet.figures.port import Measurement
-from fleet.figures.values import MachineFigures
+from argosy_core.rules.figures.port import Measurement
+from argosy_core.rules.figures.values import MachineFigures
 from metrics.sample import Sample
 
 

@@ -8,15 +8,15 @@ from functools import partial
 
 import msgspec
 
-from brain.protocol import EXTERNAL
-from fleet.figures import space
-from fleet.figures.board import Report, encode_units
-from fleet.figures.memory import MemoryGauge
-from fleet.figures.port import Measurement, Meter, Target
-from fleet.figures.values import SAMPLE_S, Disk
-from kernel._defects import report_if_defect
+from argosy_core.rules.figures import space
+from argosy_core.rules.figures.board import Report, encode_units
+from argosy_core.rules.figures.memory import MemoryGauge
+from argosy_core.rules.figures.port import Measurement, Meter, Target
+from argosy_core.rules.figures.values import SAMPLE_S, Disk
+from argosy_core.store.protocol import EXTERNAL
 from kernel.actor import Actor, Ref
-from kernel.ports import Clock
+from kernel.defects import report_if_defect
+from kernel.ports.protocols import Clock
 from metrics.sample import Sample
 from transport.errors import RemoteError
 from transport.router import Router

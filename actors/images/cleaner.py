@@ -13,12 +13,12 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Store
-from fleet.images import copies, names
-from fleet.images.port import Images
+from argosy_core.rules.images import copies, names
+from argosy_core.rules.images.port import Images
+from argosy_core.store import commands
+from argosy_core.store.store import Store
 from kernel.actor import Ref, handles
-from kernel.ports import Clock
+from kernel.ports.protocols import Clock
 from transport.router import Router
 
 from ..agent.agent import Voters

@@ -12,15 +12,15 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.images import copies
-from fleet.images.port import Download, Images
-from fleet.images.records import IMAGES, ImageRecord
-from fleet.records import ALIVE, key_of, name_in
+from argosy_core.rules.images import copies
+from argosy_core.rules.images.port import Download, Images
+from argosy_core.rules.images.records import IMAGES, ImageRecord
+from argosy_core.rules.records import ALIVE, key_of, name_in
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 from kernel.actor import Ref, handles
 from kernel.errors import ArgosyError
-from kernel.ports import Rng
+from kernel.ports.protocols import Rng
 from transport.router import Router
 
 from ..agent.agent import Voters

@@ -5,7 +5,7 @@ from __future__ import annotations
 import zlib
 from collections.abc import Callable
 
-from fleet.images.port import Download, Images
+from argosy_core.rules.images.port import Download, Images
 from kernel.errors import CodedError, Failed
 lazy from kernel.turns import Turns
 

@@ -7,10 +7,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from fleet.unitfile import names, parser, syntax
-from fleet.unitfile.container.section import ContainerSpec
-from fleet.unitfile.dialect import Dialect
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.unitfile import names, parser, syntax
+from argosy_core.rules.unitfile.container.section import ContainerSpec
+from argosy_core.rules.unitfile.dialect import Dialect
+from argosy_core.rules.unitfile.spec import UnitSpec
 
 from ..operator.arguments import DropIn, UnitFile
 

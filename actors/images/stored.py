@@ -6,18 +6,15 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.store import Item, Store, prefix_end
-from fleet.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
-from fleet.apps.rehearsals.records import CANDIDATES, Candidate
-from fleet.apps.restore_record import RESTORES, RestoreRecord
-from fleet.backups._kept_images import BACKUP_IMAGES, KeptImages
-from fleet.cluster.failure_domains import Location, domains_of
-from fleet.images import copies
-from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
-from fleet.images.usage import Usage
-from fleet.records import (
+from argosy_core.rules.apps.records import APPS, RELEASES, RELEASES_KEPT, AppRecord, Contents, owner_of
+from argosy_core.rules.apps.rehearsals.records import CANDIDATES, Candidate
+from argosy_core.rules.apps.restore_record import RESTORES, RestoreRecord
+from argosy_core.rules.backups.kept_images import BACKUP_IMAGES, KeptImages
+from argosy_core.rules.cluster.failure_domains import Location, domains_of
+from argosy_core.rules.images import copies
+from argosy_core.rules.images.records import IMAGES, TAGS, ImageRecord, TagRecord
+from argosy_core.rules.images.usage import Usage
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     ORDERS,
@@ -34,6 +31,9 @@ from fleet.records import (
     name_in,
     names_in,
 )
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.store import Item, Store, prefix_end
 from kernel.turns import Turns
 
 from ..pace import Pace

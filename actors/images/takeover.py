@@ -6,12 +6,12 @@ import re
 from contextlib import suppress
 from typing import NamedTuple
 
-from brain.store import Store
-from fleet.apps.records import owner_of
-from fleet.images.usage import varies_by_machine
-from fleet.records import UNITS, name_in
-from fleet.scheduling.image_facts import fixed_image
-from fleet.unitfile import parser
+from argosy_core.rules.apps.records import owner_of
+from argosy_core.rules.images.usage import varies_by_machine
+from argosy_core.rules.records import UNITS, name_in
+from argosy_core.rules.scheduling.image_facts import fixed_image
+from argosy_core.rules.unitfile import parser
+from argosy_core.store.store import Store
 from kernel.turns import Turns
 
 from ..pace import Pace

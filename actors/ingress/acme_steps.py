@@ -10,12 +10,11 @@ import logging
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Compare, Operation
-from fleet.cluster.keyring import SecretError
-from fleet.ingress import orders
-from fleet.ingress.certificate_plan import Inventory
-from fleet.ingress.certificates import (
+from argosy_core.rules.cluster.keyring import SecretError
+from argosy_core.rules.ingress.certificates import orders
+from argosy_core.rules.ingress.certificates.issuer import Account, AcmeError, Issued, Window
+from argosy_core.rules.ingress.certificates.plan import Inventory
+from argosy_core.rules.ingress.certificates.records import (
     ACCOUNT,
     ACCOUNT_KEY,
     ORDER_KEYS,
@@ -27,11 +26,12 @@ from fleet.ingress.certificates import (
     PauseRecord,
     Source,
 )
-from fleet.ingress.issuer import Account, AcmeError, Issued, Window
-from fleet.ingress.records import IngressConfig
-from fleet.records import key_of
-from fleet.steering.records import UNCONFIRMED
-from fleet.unitfile.ingress.routes import CHALLENGES, WILDCARD
+from argosy_core.rules.ingress.records import IngressConfig
+from argosy_core.rules.records import key_of
+from argosy_core.rules.steering.records import UNCONFIRMED
+from argosy_core.rules.unitfile.ingress.routes import CHALLENGES, WILDCARD
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
 from kernel.errors import Missing
 
 from .certificate_job import Job

@@ -16,13 +16,10 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Item
-from fleet.ingress.proxy import Done
-from fleet.steering import election as rules
-from fleet.steering.ports import Account, Assignment, Obstacle, RateLimited, Server, SteeringError
-from fleet.steering.records import (
+from argosy_core.rules.ingress.proxy import Done
+from argosy_core.rules.steering import election as rules
+from argosy_core.rules.steering.ports import Account, Assignment, Obstacle, RateLimited, Server, SteeringError
+from argosy_core.rules.steering.records import (
     ELECTION,
     HOLDER,
     STEERING,
@@ -34,13 +31,16 @@ from fleet.steering.records import (
     Provider,
     Tour,
 )
-from kernel._defects import report_if_defect
-from kernel.backoff import Backoff
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 from kernel.errors import ExpectedError
+from kernel.util.backoff import Backoff
 
 from ..leader.leader_actor import Round
-from ..operator.verbs import steering as steering_verbs
-from ..operator.verbs.steering import CommandFailure
+from ..operator.verbs.traffic import steering as steering_verbs
+from ..operator.verbs.traffic.steering import CommandFailure
 from ..replica.messages import Query
 from .steering import FAILURES_REPORTED, READ_S, SteeringActor, read_secret
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
-from brain import commands
-from brain.commands import Compare, Operation
-from fleet.ingress.issuer import Issuer
-from fleet.ingress.records import INGRESS
-from fleet.records import SECRETS, key_of
+from argosy_core.rules.ingress.certificates.issuer import Issuer
+from argosy_core.rules.ingress.records import INGRESS
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
 from kernel.errors import Missing
 
 from ..leader.leader_actor import LeaderActor, NotWritten

@@ -1,7 +1,7 @@
 """The certificate manager: signs, orders, renews and removes the certificates of the ingress, on the Raft leader.
 
-``fleet/ingress/certificate_plan.py`` decides what is due.  This actor runs a job for each item, so that a slow ACME
-server delays no internal certificate.  Without an ingress it only mirrors an empty range.
+``argosy_core/rules/ingress/certificates/plan.py`` decides what is due.  This actor runs a job for each item, so that a
+slow ACME server delays no internal certificate.  Without an ingress it only mirrors an empty range.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any, ClassVar
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Item
-from fleet.ingress import orders
-from fleet.ingress.certificate_plan import Inventory, Plan, make_plan
-from fleet.ingress.certificates import ACCOUNT, AUTHORITY, AUTHORITY_KEY, ORDERS, AuthorityRecord
-from fleet.ingress.records import CONFIG, INGRESS
-from fleet.records import key_of
-from kernel._defects import report_if_defect
+from argosy_core.rules.ingress.certificates import orders
+from argosy_core.rules.ingress.certificates.plan import Inventory, Plan, make_plan
+from argosy_core.rules.ingress.certificates.records import ACCOUNT, AUTHORITY, AUTHORITY_KEY, ORDERS, AuthorityRecord
+from argosy_core.rules.ingress.records import CONFIG, INGRESS
+from argosy_core.rules.records import key_of
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 from metrics.sample import Sample
 
 from ..leader.leader_actor import LeaderActor, NotWritten, Round

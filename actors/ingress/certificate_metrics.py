@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from fleet.ingress.certificate_plan import Inventory
-from fleet.ingress.certificate_status import State, rows
+from argosy_core.rules.ingress.certificates.plan import Inventory
+from argosy_core.rules.ingress.certificates.status import State, rows
 from metrics.sample import Sample
 
 

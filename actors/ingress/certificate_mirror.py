@@ -6,9 +6,16 @@ import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from brain.store import Item
-from fleet.ingress.certificates import ACCOUNT, CERTIFICATES, AccountRecord, CertificateRecord, choose, hosts_of
-from fleet.unitfile.ingress.routes import Tls
+from argosy_core.rules.ingress.certificates.records import (
+    ACCOUNT,
+    CERTIFICATES,
+    AccountRecord,
+    CertificateRecord,
+    choose,
+    hosts_of,
+)
+from argosy_core.rules.unitfile.ingress.routes import Tls
+from argosy_core.store.store import Item
 from kernel.errors import code_of
 
 from ..store_client import StoreClient

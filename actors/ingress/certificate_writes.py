@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from brain import commands
-from brain.commands import Operation
-from fleet.ingress.certificates import ORDER_KEYS, ORDERS, CertificateRecord
-from fleet.records import SECRETS, key_of
+from argosy_core.rules.ingress.certificates.records import ORDER_KEYS, ORDERS, CertificateRecord
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
 
 
 def put_secret(name: str, encrypted: bytes) -> Operation:

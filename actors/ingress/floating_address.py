@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 
-from brain.store import Item
-from fleet.ingress.floating import FAREWELL_S, FLOATING, Announcer, Floating, Holding, Share
-from fleet.ingress.front import FRONT, Front
-from fleet.ingress.proxy import ProxyError
-from fleet.ingress.records import SERVING
-from fleet.reach.records import REACH, Reach
-from fleet.records import key_of
+from argosy_core.rules.ingress.floating import FAREWELL_S, FLOATING, Announcer, Floating, Holding, Share
+from argosy_core.rules.ingress.front import FRONT, Front
+from argosy_core.rules.ingress.proxy import ProxyError
+from argosy_core.rules.ingress.records import SERVING
+from argosy_core.rules.reach.records import REACH, Reach
+from argosy_core.rules.records import key_of
+from argosy_core.store.store import Item
 from kernel.actor import Ref, handles
 
 from ..local.identity import Identity

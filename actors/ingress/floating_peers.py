@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from brain import commands
-from fleet.ingress.floating import FLOATING, Floating, with_peers
-from fleet.ingress.records import CONFIG, IngressConfig
-from fleet.ingress.settings import is_selected
-from fleet.records import MACHINES, ORDERS, MachineRecord, Orders, key_of, name_in
+from argosy_core.rules.ingress.floating import FLOATING, Floating, with_peers
+from argosy_core.rules.ingress.records import CONFIG, IngressConfig
+from argosy_core.rules.ingress.settings import is_selected
+from argosy_core.rules.records import MACHINES, ORDERS, MachineRecord, Orders, key_of, name_in
+from argosy_core.store import commands
 
 from ..leader.leader_actor import LeaderActor, Round
 

@@ -13,25 +13,25 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from fleet.cluster.leases import FleetSize
-from fleet.figures._requests import RequestMeter
-from fleet.figures.series import Row
-from fleet.ingress._hangs import Load, site_loads
-from fleet.ingress._holds import finish_of, options_of
-from fleet.ingress._interruptions import Interruption
-from fleet.ingress._overruns import Awaited, Overruns
-from fleet.ingress._silent_routes import SilentRoutes
-from fleet.ingress.front import Front
-from fleet.ingress.pauses import PAUSES
-from fleet.ingress.proxy import Applied, Proxy, ProxyError, Statistics, Traffic
-from fleet.ingress.records import UNIT, Confirmation, confirmation_key
-from fleet.ingress.request_log import Request
-from fleet.ingress.server_errors import AnswerHistory, Answers
-from fleet.ingress.table import RouteTable, instance_id
-from fleet.records import PLACES, EndpointRecord, key_of
-from fleet.steering.ports import LocalAddresses
-from fleet.unitfile.ingress.routes import is_stream
-from fleet.withdrawal import CONFIRM_S_MAX
+from argosy_core.rules.cluster.leases import FleetSize
+from argosy_core.rules.figures.requests import RequestMeter
+from argosy_core.rules.figures.series import Row
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.haproxy.request_log import Request
+from argosy_core.rules.ingress.holds import finish_of, options_of
+from argosy_core.rules.ingress.outages.hangs import Load, site_loads
+from argosy_core.rules.ingress.outages.interruptions import Interruption
+from argosy_core.rules.ingress.outages.overruns import Awaited, Overruns
+from argosy_core.rules.ingress.outages.server_errors import AnswerHistory, Answers
+from argosy_core.rules.ingress.outages.silent_routes import SilentRoutes
+from argosy_core.rules.ingress.pauses import PAUSES
+from argosy_core.rules.ingress.proxy import Applied, Proxy, ProxyError, Statistics, Traffic
+from argosy_core.rules.ingress.records import UNIT, Confirmation, confirmation_key
+from argosy_core.rules.ingress.table import RouteTable, instance_id
+from argosy_core.rules.records import PLACES, EndpointRecord, key_of
+from argosy_core.rules.steering.ports import LocalAddresses
+from argosy_core.rules.unitfile.ingress.routes import is_stream
+from argosy_core.rules.withdrawal import CONFIRM_S_MAX
 from kernel.actor import Ref, Timer, handles
 from metrics.sample import Sample
 

@@ -6,14 +6,14 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.store import Store
-from fleet.ingress.floating import FLOATING
-from fleet.ingress.records import CONFIG, IngressConfig
-from fleet.notify.heartbeat import HEARTBEAT, Heartbeat
-from fleet.records import MACHINES, key_of
-from fleet.steering.records import DNS_SETTINGS, ELECTION, HOLDER, DnsSettings, Election, Holder
+from argosy_core.rules.ingress.floating import FLOATING
+from argosy_core.rules.ingress.records import CONFIG, IngressConfig
+from argosy_core.rules.notify.heartbeat import HEARTBEAT, Heartbeat
+from argosy_core.rules.records import MACHINES, key_of
+from argosy_core.rules.steering.records import DNS_SETTINGS, ELECTION, HOLDER, DnsSettings, Election, Holder
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.store import Store
 
 
 def inherit(store: Store, replaced: Collection[str], cluster: str) -> tuple[list[Compare], list[Operation]]:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from fleet.ingress.table import RouteTable
-from fleet.records import EndpointRecord
+from argosy_core.rules.ingress.table import RouteTable
+from argosy_core.rules.records import EndpointRecord
 
 from ..network.absence import Absence
 from ..store_client import StoreClient

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fleet.ingress.request_log import Search
-from fleet.problem_codes import ProblemCode
+from argosy_core.rules.ingress.haproxy.request_log import Search
+from argosy_core.rules.problem_codes import ProblemCode
 
 #: The paths of the actors of HAProxy and keepalived on their host.
 INGRESS = "ingress"
@@ -31,12 +31,14 @@ class ReleaseProxy:
 
 @dataclass(frozen=True, slots=True)
 class ShowAnswers:
-    """Request the recent successes and errors of each route, as :class:`~fleet.ingress.server_errors.Answers`."""
+    """Request the recent successes and errors of each route, as
+    :class:`~argosy_core.rules.ingress.outages.server_errors.Answers`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class ShowLoads:
-    """Request the :class:`~fleet.ingress._hangs.Load` of each route of an application."""
+    """Request the :class:`~argosy_core.rules.ingress.outages.hangs.Load` of each route of an application."""
 
     app: str
 
@@ -89,7 +91,7 @@ class FinishRequests:
 
 @dataclass(frozen=True, slots=True)
 class ReadHolding:
-    """Answer: :class:`~fleet.ingress.floating.Holding`, with the settings of this revision or later."""
+    """Answer: :class:`~argosy_core.rules.ingress.floating.Holding`, with the settings of this revision or later."""
 
     revision: int
 

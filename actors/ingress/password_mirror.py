@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from fleet.unitfile.ingress.passwords import Users, secrets_in, users_or_problem
-from fleet.unitfile.secrets import is_version, secret_of
+from argosy_core.rules.unitfile.ingress.passwords import Users, secrets_in, users_or_problem
+from argosy_core.rules.unitfile.secrets import is_version, secret_of
 
 from ..store_client import StoreClient
 from ..unit.messages import ReadSecrets

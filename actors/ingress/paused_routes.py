@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterator, Mapping
 from typing import NamedTuple
 
-from brain.store import Item
-from fleet.ingress._holds import hold_of, options_of
-from fleet.ingress.pauses import PAUSES, Pause
-from fleet.ingress.records import RouteRecord
-from fleet.records import endpoint_key, name_in
-from fleet.records._sides import local_names
-from fleet.withdrawal import DELAY_S
+from argosy_core.rules.ingress.holds import hold_of, options_of
+from argosy_core.rules.ingress.pauses import PAUSES, Pause
+from argosy_core.rules.ingress.records import RouteRecord
+from argosy_core.rules.records import endpoint_key, name_in
+from argosy_core.rules.records.sides import local_names
+from argosy_core.rules.withdrawal import DELAY_S
+from argosy_core.store.store import Item
 
 from ..store_client import StoreClient
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import logging
 
-from brain import commands
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.ingress.records import CONFIRMATIONS, SERVING
-from fleet.records import ALIVE, key_of
-from kernel._defects import report_if_defect
+from argosy_core.rules.ingress.records import CONFIRMATIONS, SERVING
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.store import commands
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 from kernel.actor import Timer
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 
 from ..local.store import StoreAccess, put

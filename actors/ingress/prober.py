@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from brain import commands
-from brain.commands import Operation
-from fleet.ingress.front import FRONT, Front
-from fleet.ingress.records import SERVING
-from fleet.records import MACHINES, MachineRecord, key_of, name_in
-from fleet.steering.probes import MISSES_MAX, PROBE_S, probe_address
-from fleet.steering.records import DNS_SETTINGS, ELECTION, PROBES, STEERING, Probe
+from argosy_core.rules.ingress.front import FRONT, Front
+from argosy_core.rules.ingress.records import SERVING
+from argosy_core.rules.records import MACHINES, MachineRecord, key_of, name_in
+from argosy_core.rules.steering.probes import MISSES_MAX, PROBE_S, probe_address
+from argosy_core.rules.steering.records import DNS_SETTINGS, ELECTION, PROBES, STEERING, Probe
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
 
 from ..leader.leader_actor import Round
 from .steering import SteeringActor

@@ -9,14 +9,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from brain import commands
-from fleet.machine_verdict import MachineVerdict
-from fleet.steering import dns
-from fleet.steering.election import Candidate, is_known_to_serve
-from fleet.steering.ports import DNS_S, DnsJob, Obstacle, SteeringError
-from fleet.steering.records import DNS_SECRET, DNS_SETTINGS, DNS_STATE, STEERING, DnsSettings, DnsState
-from kernel._defects import report_if_defect
-from kernel.backoff import Backoff
+from argosy_core.rules.machine_verdict import MachineVerdict
+from argosy_core.rules.steering import dns
+from argosy_core.rules.steering.election import Candidate, is_known_to_serve
+from argosy_core.rules.steering.ports import DNS_S, DnsJob, Obstacle, SteeringError
+from argosy_core.rules.steering.records import DNS_SECRET, DNS_SETTINGS, DNS_STATE, STEERING, DnsSettings, DnsState
+from argosy_core.store import commands
+from kernel.defects import report_if_defect
+from kernel.util.backoff import Backoff
 
 from ..leader.leader_actor import Round
 from .steering import FAILURES_REPORTED, SteeringActor, read_secret

@@ -8,18 +8,18 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.apps import maintenance
-from fleet.apps.records import APPS, AppRecord, owner_of
-from fleet.apps.restore_record import RESTORES, RestoreRecord
-from fleet.ingress.claims import MARK, Claim, claims_of, record_of
-from fleet.ingress.maintenance_page import MaintenancePage
-from fleet.ingress.records import CONFIG, ROUTES, RouteRecord
-from fleet.records import UNITS, Desired, key_of, name_in
-from fleet.unitfile.ingress.routes import is_stream, tcp_port
+from argosy_core.rules.apps import maintenance
+from argosy_core.rules.apps.records import APPS, AppRecord, owner_of
+from argosy_core.rules.apps.restore_record import RESTORES, RestoreRecord
+from argosy_core.rules.ingress.claims import MARK, Claim, claims_of, record_of
+from argosy_core.rules.ingress.maintenance_page import MaintenancePage
+from argosy_core.rules.ingress.records import CONFIG, ROUTES, RouteRecord
+from argosy_core.rules.records import UNITS, Desired, key_of, name_in
+from argosy_core.rules.unitfile.ingress.routes import is_stream, tcp_port
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS

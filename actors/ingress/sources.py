@@ -5,25 +5,25 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Mapping
 
-from brain.store import Item
-from fleet.ingress._gaps import Gaps
-from fleet.ingress.certificates import certified
-from fleet.ingress.front import FRONT, Front
-from fleet.ingress.handovers import Handovers
-from fleet.ingress.proxy import HOLD_S, Layout, Server, Wanted
-from fleet.ingress.records import ROUTES, RouteRecord
-from fleet.ingress.route_settings import RouteSettings
-from fleet.ingress.table import RouteTable
-from fleet.records import ENDPOINTS, EndpointRecord, name_in
-from fleet.unitfile.ingress.routes import host_of
+from argosy_core.rules.ingress.certificates.records import certified
+from argosy_core.rules.ingress.front import FRONT, Front
+from argosy_core.rules.ingress.handovers import Handovers
+from argosy_core.rules.ingress.outages.gaps import Gaps
+from argosy_core.rules.ingress.proxy import HOLD_S, Layout, Server, Wanted
+from argosy_core.rules.ingress.records import ROUTES, RouteRecord
+from argosy_core.rules.ingress.route_settings import RouteSettings
+from argosy_core.rules.ingress.table import RouteTable
+from argosy_core.rules.records import ENDPOINTS, EndpointRecord, name_in
+from argosy_core.rules.unitfile.ingress.routes import host_of
+from argosy_core.store.store import Item
 from kernel.actor import Timer
 
 from ..store_client import StoreClient
 from ..stored_geography import GeographyMirror
-from ._login_servers import LoginServers
-from ._order_tokens import OrderTokens
 from .certificate_mirror import CertificateMirror
+from .login_servers import LoginServers
 from .lost_instances import LostInstances
+from .order_tokens import OrderTokens
 from .password_mirror import PasswordMirror
 from .paused_routes import Order, PausedRoutes
 from .stop_notice import StopNotice

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from fleet.cluster.stalls import STALLS
-from fleet.ingress.proxy import Proxy, ProxyError, Server, Traffic
-from fleet.ingress.silence import SilentInstances, Target
-from fleet.ingress.table import RouteTable, instance_id
-from fleet.records import name_in, names_in_endpoint_key
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.ingress.outages.silence import SilentInstances, Target
+from argosy_core.rules.ingress.proxy import Proxy, ProxyError, Server, Traffic
+from argosy_core.rules.ingress.table import RouteTable, instance_id
+from argosy_core.rules.records import name_in, names_in_endpoint_key
 
 from ..store_client import StoreClient
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from fleet.ingress.front import STOP_NOTICE_S_MAX
-from fleet.steering.ports import LocalAddresses, SteeringError
-from fleet.steering.records import DNS_SETTINGS, ELECTION, HOLDER, STEERING, DnsSettings, Election, Holder
+from argosy_core.rules.ingress.front import STOP_NOTICE_S_MAX
+from argosy_core.rules.steering.ports import LocalAddresses, SteeringError
+from argosy_core.rules.steering.records import DNS_SETTINGS, ELECTION, HOLDER, STEERING, DnsSettings, Election, Holder
 
 from ..store_client import StoreClient
 

@@ -9,20 +9,20 @@ from typing import ClassVar
 
 import msgspec
 
-from fleet.cluster.keyring import SecretError
-from fleet.ingress.floating import PEERS_MAX
-from fleet.ingress.records import CONFIG, SERVING, IngressConfig
-from fleet.ingress.settings import is_selected
-from fleet.records import MACHINES, ORDERS, SECRETS, MachineRecord, Orders, key_of, name_in
-from fleet.steering.election import Candidate
-from fleet.steering.ports import Obstacle, Providers, SteeringError
-from fleet.steering.records import Election
+from argosy_core.rules.cluster.keyring import SecretError
+from argosy_core.rules.ingress.floating import PEERS_MAX
+from argosy_core.rules.ingress.records import CONFIG, SERVING, IngressConfig
+from argosy_core.rules.ingress.settings import is_selected
+from argosy_core.rules.records import MACHINES, ORDERS, SECRETS, MachineRecord, Orders, key_of, name_in
+from argosy_core.rules.steering.election import Candidate
+from argosy_core.rules.steering.ports import Obstacle, Providers, SteeringError
+from argosy_core.rules.steering.records import Election
 from kernel.actor import Ref
 from transport.router import Router
 
 from ..leader.leader_actor import LeaderActor
-from ..operator.verbs import steering as steering_verbs
-from ..operator.verbs.steering import Inspection
+from ..operator.verbs.traffic import steering as steering_verbs
+from ..operator.verbs.traffic.steering import Inspection
 from ..ports import Ports
 from ..replica.messages import Range
 from ..secret_keys import Decrypt

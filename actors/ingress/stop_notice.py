@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import math
 
-from fleet.ingress.floating import FLOATING, Floating
-from fleet.ingress.front import Front
-from fleet.ingress.records import CONFIG
+from argosy_core.rules.ingress.floating import FLOATING, Floating
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.records import CONFIG
 
 from ..store_client import StoreClient
 

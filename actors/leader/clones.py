@@ -10,13 +10,13 @@ import logging
 import math
 from typing import ClassVar
 
-from brain import commands
-from fleet.apps.clones.records import CLONES, ENDED_MAX, ENDED_S, ClonePhase, CloneRecord
-from fleet.records import name_in
-from kernel._defects import report_if_defect
+from argosy_core.rules.apps.clones.records import CLONES, ENDED_MAX, ENDED_S, ClonePhase, CloneRecord
+from argosy_core.rules.records import name_in
+from argosy_core.store import commands
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 
-from ..operator.verbs import app_clone
+from ..operator.verbs.apps import clone
 from ..ports import Ports
 from .leader_actor import LeaderActor, Round
 
@@ -59,7 +59,7 @@ class Clones(LeaderActor):
 
     async def _tend(self, name: str, clone_id: str) -> None:
         try:
-            await self.ask(self.system.find("control"), app_clone.TEND(name), TEND_S)
+            await self.ask(self.system.find("control"), clone.TEND(name), TEND_S)
         except Exception as error:  # the next round repeats it
             report_if_defect(error)
             logger.info("the clone %s could not be tended: %s", name, error)

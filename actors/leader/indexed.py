@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from brain.store import Item
-from fleet.records import key_of
+from argosy_core.rules.records import key_of
+from argosy_core.store.store import Item
 
 from ..fleet_indexes import FleetIndexes
 from ..ports import Ports

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from brain.store import prefix_end
-from fleet.ingress.records import SERVING
-from fleet.records import name_in
+from argosy_core.rules.ingress.records import SERVING
+from argosy_core.rules.records import name_in
+from argosy_core.store.store import prefix_end
 from transport.router import Router
 
 from ..operator.command import Command

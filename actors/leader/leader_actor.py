@@ -15,11 +15,11 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.store import Item, StoreError
-from kernel._defects import report_if_defect
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.store import Item, StoreError
 from kernel.actor import Timer, handles
+from kernel.defects import report_if_defect
 from kernel.errors import ExpectedError
 
 from ..ports import Ports

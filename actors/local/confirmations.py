@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
-from brain.store import Item
-from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause, under_other_name
-from fleet.ingress.records import CONFIG, SERVING, Confirmation, confirmation_key, confirmations_prefix
-from fleet.records import EndpointRecord, key_of, name_in
-from kernel._defects import report_if_defect
+from argosy_core.rules.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause, under_other_name
+from argosy_core.rules.ingress.records import CONFIG, SERVING, Confirmation, confirmation_key, confirmations_prefix
+from argosy_core.rules.records import EndpointRecord, key_of, name_in
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 
 from ..store_client import StoreClient

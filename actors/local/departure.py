@@ -11,17 +11,17 @@ import signal
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from fleet import workloads
-from fleet.storage.daemons import STORAGE_UNITS
-from kernel._defects import report_if_defect
+from argosy_core.rules import workloads
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
 from kernel.actor import Actor, Ref, handles
+from kernel.defects import report_if_defect
 from transport.router import Router
 
 from ..agent.messages import removal_request
 from ..ports import Ports
 from ..replica.membership import Rejected
-from ._supervisors import supervisors_of
 from .shutdown import POLL_S, ShutDown
+from .supervisors import supervisors_of
 
 logger = logging.getLogger("argosy.machine")
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fleet.records import EndpointRecord, StateRecord, names_in_endpoint_key
-from fleet.records._sides import unit_of
+from argosy_core.rules.records import EndpointRecord, StateRecord, names_in_endpoint_key
+from argosy_core.rules.records.sides import unit_of
 
 #: The lease and value of a record that may exist, with any value.
 _UNKNOWN = (0, b"")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from fleet.records.machines import Devices
-from fleet.workloads import Containers
+from argosy_core.rules.records.machines import Devices
+from argosy_core.rules.workloads import Containers
 from kernel.turns import Turns
 
 logger = logging.getLogger("argosy.machine")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fleet.records import MachineRecord
-from fleet.unitfile.draft import MachineSpecifiers
-from fleet.version import VERSION, is_older
+from argosy_core.rules.records import MachineRecord
+from argosy_core.rules.unitfile.draft import MachineSpecifiers
+from argosy_core.rules.version import VERSION, is_older
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,13 +12,13 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 
-from brain import commands
-from brain.kv import TXN_OPERATIONS_MAX
-from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, RENEW_SHARE, RESTING_SHARE
-from fleet.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
-from kernel._defects import report_if_defect
-from kernel.mutex import mutex
+from argosy_core.rules.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, RENEW_SHARE, RESTING_SHARE
+from argosy_core.rules.records import ALIVE, MACHINES, AliveRecord, MachineRecord, key_of
+from argosy_core.store import commands
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from kernel.defects import report_if_defect
 from kernel.turns import Turns
+from kernel.util.mutex import mutex
 
 from ..ports import Ports
 from .store import StoreAccess, put

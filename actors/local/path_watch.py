@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import missing_paths
-from fleet.volumes.missing_paths import PathMemory
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import missing_paths
+from argosy_core.rules.volumes.missing_paths import PathMemory
 from kernel.actor import Actor, handles
 from kernel.errors import Failed
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from fleet.records import StateRecord
-from fleet.records._sides import other_side
-from fleet.volumes import writes
+from argosy_core.rules.records import StateRecord
+from argosy_core.rules.records.sides import other_side
+from argosy_core.rules.volumes import writes
 
 from ..unit.messages import Placement
 

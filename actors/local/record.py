@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleet.records import MACHINES, MachineRecord, key_of
+from argosy_core.rules.records import MACHINES, MachineRecord, key_of
 from kernel.turns import Turns
 
 from .store import StoreAccess, put

@@ -12,13 +12,13 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from fleet.records import StateRecord
-from fleet.records._sides import local_names, unit_of
-from fleet.scheduling.stop_order import stop_order
-from fleet.storage.daemons import STORAGE_UNITS
-from fleet.unitfile import parser
-from kernel._defects import suppress_and_report
+from argosy_core.rules.records import StateRecord
+from argosy_core.rules.records.sides import local_names, unit_of
+from argosy_core.rules.scheduling.ordering.stop_order import stop_order
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from argosy_core.rules.unitfile import parser
 from kernel.actor import Actor, Ref
+from kernel.defects import suppress_and_report
 
 from ..storage.messages import MOUNTER, KillStranded, WriteOut
 from ..unit.messages import Halt, Placement

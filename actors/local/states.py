@@ -18,14 +18,14 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.records import PLACES, STATES, EndpointRecord, StateRecord, key_of, name_in
-from fleet.records.units import Trial
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import PLACES, STATES, EndpointRecord, StateRecord, key_of, name_in
+from argosy_core.rules.records.units import Trial
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 from kernel.actor import Timer
+from kernel.defects import report_if_defect
 from kernel.errors import code_of
 from kernel.mailbox import Promise
 from kernel.turns import Turns

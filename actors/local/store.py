@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from brain import commands
-from brain.commands import Command, Compare, Operation
-from brain.store import Item, prefix_end
-from kernel._defects import report_if_defect
+from argosy_core.store import commands
+from argosy_core.store.commands import Command, Compare, Operation
+from argosy_core.store.store import Item, prefix_end
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 from kernel.turns import Turns
 

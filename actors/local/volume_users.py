@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from fleet.records._sides import unit_of
+from argosy_core.rules.records.sides import unit_of
 
 from ..storage.messages import VolumeUsers
 from ..unit.messages import Placement

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-from brain.store import Item
-from fleet.records import VOLUMES, VolumeCopy, key_of, name_in
-from fleet.volumes import old_copies, presence
-from fleet.volumes.presence import Presence
+from argosy_core.rules.records import VOLUMES, VolumeCopy, key_of, name_in
+from argosy_core.rules.volumes import old_copies, presence
+from argosy_core.rules.volumes.presence import Presence
+from argosy_core.store.store import Item
 from kernel.actor import Ref, handles
 
 from ..store_client import StoreClient

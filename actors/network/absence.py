@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleet.network.records import SUBNETS
-from fleet.records import ALIVE, key_of
+from argosy_core.rules.network.records import SUBNETS
+from argosy_core.rules.records import ALIVE, key_of
 
 from ..store_client import StoreClient
 

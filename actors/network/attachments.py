@@ -16,21 +16,28 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Item
-from fleet.cluster.leases import FleetSize
-from fleet.network import attachments, isolation
-from fleet.network.attachments import Attached, Attachment, Bridge, SavedAttachments
-from fleet.network.port import ForeignChange, MachineNetwork, NetworkError, NetworkState, SubnetsWanted, TableLost
-from fleet.network.records import names_in_member_key
-from fleet.network.seal import VirtualAddresses
-from fleet.workloads import Containers
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.leases import FleetSize
+from argosy_core.rules.network import attachments, isolation
+from argosy_core.rules.network.attachments import Attached, Attachment, Bridge, SavedAttachments
+from argosy_core.rules.network.port import (
+    ForeignChange,
+    MachineNetwork,
+    NetworkError,
+    NetworkState,
+    SubnetsWanted,
+    TableLost,
+)
+from argosy_core.rules.network.records import names_in_member_key
+from argosy_core.rules.network.seal import VirtualAddresses
+from argosy_core.rules.workloads import Containers
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Item
 from kernel.actor import Ref, Timer, handles
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 
-from ..local._supervisors import supervisors_of
+from ..local.supervisors import supervisors_of
 from ..store_client import StoreClient
 from .members import NetworkMembers
 from .overlay import PROBLEM

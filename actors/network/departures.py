@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from fleet.network.differences import difference
-from fleet.network.names_port import Flows, Names
-from fleet.network.names_table import Instance, Service
-from fleet.records import ALIVE, key_of
+from argosy_core.rules.network.differences import difference
+from argosy_core.rules.network.names_port import Flows, Names
+from argosy_core.rules.network.names_table import Instance, Service
+from argosy_core.rules.records import ALIVE, key_of
 from kernel.actor import Timer
 
 from ..store_client import Mirror, StoreClient

@@ -9,15 +9,29 @@ from ipaddress import IPv4Network
 from itertools import islice
 from typing import NamedTuple
 
-from brain.store import Item
-from fleet.network.alias_index import AliasIndex, Member
-from fleet.network.attachments import application_of
-from fleet.network.instances import instance_of, needs_bridge
-from fleet.network.names_table import Instance, NetworkNames, Service
-from fleet.network.records import MEMBERS, SUBNETS, MemberRecord, NetworkConfig, SubnetRecord, names_in_member_key
-from fleet.network.services import ALIASES, SERVICES, AliasRecord, ServiceRecord
-from fleet.records import ENDPOINTS, EndpointRecord, endpoints_prefix, key_of, name_in, names_in_endpoint_key
-from fleet.records._sides import unit_of
+from argosy_core.rules.network.alias_index import AliasIndex, Member
+from argosy_core.rules.network.attachments import application_of
+from argosy_core.rules.network.instances import instance_of, needs_bridge
+from argosy_core.rules.network.names_table import Instance, NetworkNames, Service
+from argosy_core.rules.network.records import (
+    MEMBERS,
+    SUBNETS,
+    MemberRecord,
+    NetworkConfig,
+    SubnetRecord,
+    names_in_member_key,
+)
+from argosy_core.rules.network.services import ALIASES, SERVICES, AliasRecord, ServiceRecord
+from argosy_core.rules.records import (
+    ENDPOINTS,
+    EndpointRecord,
+    endpoints_prefix,
+    key_of,
+    name_in,
+    names_in_endpoint_key,
+)
+from argosy_core.rules.records.sides import unit_of
+from argosy_core.store.store import Item
 from kernel.errors import ExpectedError
 
 from ..store_client import Mirror, StoreClient

@@ -10,7 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from fleet.network.names_table import Service
+from argosy_core.rules.network.names_table import Service
 
 from ..store_client import StoreClient
 from .absence import Absence

@@ -8,10 +8,10 @@ from functools import lru_cache
 
 import msgspec
 
-from brain.store import Item
-from fleet.network import attachments
-from fleet.network.records import MEMBERS, MemberRecord
-from fleet.records import key_of
+from argosy_core.rules.network import attachments
+from argosy_core.rules.network.records import MEMBERS, MemberRecord
+from argosy_core.rules.records import key_of
+from argosy_core.store.store import Item
 
 from ..store_client import StoreClient
 

@@ -15,11 +15,9 @@ from itertools import takewhile
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.monitoring.listener import MetricsPort
-from fleet.network.plan import Applied, Plan
-from fleet.network.port import (
+from argosy_core.rules.monitoring.listener import MetricsPort
+from argosy_core.rules.network.plan import Applied, Plan
+from argosy_core.rules.network.port import (
     ForeignChange,
     MachineNetwork,
     NetworkError,
@@ -28,12 +26,22 @@ from fleet.network.port import (
     SubnetsWanted,
     TableLost,
 )
-from fleet.network.ranges import default_configs, subnets_of
-from fleet.network.records import CONFIG, FURTHER_ALLOWED, PEERS, SUBNETS, NetworkConfig, PeerRecord, SubnetRecord
-from fleet.network.subnets import most_subnets, refusal
-from fleet.records import MACHINES, key_of, name_in
-from kernel._defects import report_if_defect
+from argosy_core.rules.network.ranges import default_configs, subnets_of
+from argosy_core.rules.network.records import (
+    CONFIG,
+    FURTHER_ALLOWED,
+    PEERS,
+    SUBNETS,
+    NetworkConfig,
+    PeerRecord,
+    SubnetRecord,
+)
+from argosy_core.rules.network.subnets import most_subnets, refusal
+from argosy_core.rules.records import MACHINES, key_of, name_in
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 from kernel.actor import Ref, Timer, handles
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 from metrics.sample import Sample
 

@@ -17,19 +17,19 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain.store import Item
-from fleet.cluster.leases import FleetSize
-from fleet.container import _throwaway
-from fleet.network.attachments import Attached
-from fleet.network.names_port import Demand
-from fleet.network.names_table import Change, Client, NetworkNames, Scope, Service
-from fleet.network.port import ForeignChange, NetworkState, TableLost
-from fleet.network.seal import VirtualAddresses
-from fleet.network.services import ADDRESSES, SERVICES, AddressRecord, is_name
-from fleet.network.translation import TABLE
-from fleet.records import key_of, name_in
-from kernel._defects import suppress_and_report
+from argosy_core.rules.cluster.leases import FleetSize
+from argosy_core.rules.container import throwaway
+from argosy_core.rules.network.attachments import Attached
+from argosy_core.rules.network.names_port import Demand
+from argosy_core.rules.network.names_table import Change, Client, NetworkNames, Scope, Service
+from argosy_core.rules.network.port import ForeignChange, NetworkState, TableLost
+from argosy_core.rules.network.seal import VirtualAddresses
+from argosy_core.rules.network.services import ADDRESSES, SERVICES, AddressRecord, is_name
+from argosy_core.rules.network.translation import TABLE
+from argosy_core.rules.records import key_of, name_in
+from argosy_core.store.store import Item
 from kernel.actor import Ref, handles
+from kernel.defects import suppress_and_report
 from metrics.sample import Sample
 
 from ..agent.agent import Voters
@@ -190,7 +190,7 @@ class ServiceNames(StoreClient):
     @handles(ThrowawayService)
     def _on_throwaway(self, message: ThrowawayService) -> None:
         self._throwaway = message.entry
-        self._follow(_throwaway.NAME)
+        self._follow(throwaway.NAME)
         if message.entry is not None:
             self._on_table_lost(TableLost(TABLE))
 
@@ -347,7 +347,7 @@ class ServiceNames(StoreClient):
             with suppress(NotRead):
                 service = self._services[name].entry(name, self._state.config, self._every)
                 service = self._last.complete(name, self._table.services.get(name), service)
-                if service is None and name == _throwaway.NAME:
+                if service is None and name == throwaway.NAME:
                     service = self._throwaway
                 if service is None:
                     self._seek(name)

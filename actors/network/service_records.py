@@ -14,14 +14,10 @@ from typing import ClassVar
 
 from sortedcontainers import SortedSet
 
-from brain import commands
-from brain.commands import Operation
-from brain.keyspace import SHARED_MAX
-from brain.store import Item
-from fleet.network import services
-from fleet.network.attachments import needs_bridge
-from fleet.network.records import CONFIG, NetworkConfig
-from fleet.network.services import (
+from argosy_core.rules.network import services
+from argosy_core.rules.network.attachments import needs_bridge
+from argosy_core.rules.network.records import CONFIG, NetworkConfig
+from argosy_core.rules.network.services import (
     ADDRESSES,
     ALIASES,
     SERVICES,
@@ -32,8 +28,12 @@ from fleet.network.services import (
     Claims,
     ServiceRecord,
 )
-from fleet.records import UNITS, key_of, name_in
-from fleet.unitfile import parser
+from argosy_core.rules.records import UNITS, key_of, name_in
+from argosy_core.rules.unitfile import parser
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.keyspace import SHARED_MAX
+from argosy_core.store.store import Item
 from kernel.actor import Ref
 
 from ..fleet_indexes import TURN_KEYS
@@ -52,7 +52,7 @@ _OTHER_MACHINE = parser.MachineSpecifiers("1" * 32, "other", "1" * 32)
 
 
 class ServiceRecords(LeaderActor):
-    """Keeps the records of ``fleet/network/services.py`` equal to what the unit files ask for."""
+    """Keeps the records of ``argosy_core/rules/network/services.py`` equal to what the unit files ask for."""
 
     PREFIXES: ClassVar[tuple[bytes, ...]] = (CONFIG,)
     WHILE_BUSY: ClassVar[tuple[bytes, ...]] = (UNITS, SERVICES, ADDRESSES, ALIASES)

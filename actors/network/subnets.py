@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from brain import commands
-from brain.store import Item, prefix_end
-from fleet.network.records import CONFIG, FURTHER_ALLOWED, PEERS, SUBNETS, NetworkConfig, SubnetRecord
-from fleet.network.subnets import allocate, extend, load_peer
-from fleet.records import MACHINES, key_of, name_in
+from argosy_core.rules.network.records import CONFIG, FURTHER_ALLOWED, PEERS, SUBNETS, NetworkConfig, SubnetRecord
+from argosy_core.rules.network.subnets import allocate, extend, load_peer
+from argosy_core.rules.records import MACHINES, key_of, name_in
+from argosy_core.store import commands
+from argosy_core.store.store import Item, prefix_end
 
 from ..leader.leader_actor import LeaderActor, Round, Transaction
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from fleet.network import translation
-from fleet.network.differences import Stamp
-from fleet.network.names_table import Service
-from fleet.network.port import MachineNetwork, NetworkError, NetworkState
+from argosy_core.rules.network import translation
+from argosy_core.rules.network.differences import Stamp
+from argosy_core.rules.network.names_table import Service
+from argosy_core.rules.network.port import MachineNetwork, NetworkError, NetworkState
 from kernel.turns import Turns
 
 _TABLE = f"ip {translation.TABLE}"

@@ -6,9 +6,9 @@ from typing import Annotated, ClassVar
 
 from msgspec import Struct
 
-from fleet.version import RESUMES_WAITS, Since
+from argosy_core.rules.version import RESUMES_WAITS, Since
 from kernel.errors import BadRequest
-lazy from fleet.unitfile.dropins import Origins, merge
+lazy from argosy_core.rules.unitfile.dropins import Origins, merge
 
 #: The most entries on a page of a listing, and the longest text to search for.
 PAGE_MAX = 500

@@ -5,10 +5,10 @@ A part of the Raft peer.
 
 from __future__ import annotations
 
-from brain import commands, entries
-from brain.raftlog import Entry, EntryKind
-from brain.store import Event, StoreError
-from kernel._defects import report_if_defect
+from argosy_core.store import commands, entries
+from argosy_core.store.raftlog import Entry, EntryKind
+from argosy_core.store.store import Event, StoreError
+from kernel.defects import report_if_defect
 
 from .expiry import Expiry
 from .proposals import STAMP, Proposals

@@ -18,11 +18,11 @@ import zlib
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from brain import external
-from brain.external import LogRecord
-from brain.protocol import EXTERNAL
-from brain.raft import Kind, Message
-from kernel.ports import Disk, DiskError
+from argosy_core.store import external
+from argosy_core.store.external import LogRecord
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Kind, Message
+from kernel.ports.protocols import Disk, DiskError
 
 from .state import Replica, Runtime
 

@@ -1,13 +1,16 @@
-"""Proposes the limits and the compactions of history that ``brain/retention.py`` asks for.  A part of the Raft peer."""
+"""Proposes the limits and the compactions of history that ``argosy_core/store/retention.py`` asks for.
+
+A part of the Raft peer.
+"""
 
 from __future__ import annotations
 
 import logging
 
-from brain import commands, retention
-from brain.commands import Command
-from brain.retention import AutoCompaction
-from brain.store import StoreError
+from argosy_core.store import commands, retention
+from argosy_core.store.commands import Command
+from argosy_core.store.retention import AutoCompaction
+from argosy_core.store.store import StoreError
 from kernel.time_share import TimeShare
 
 from .messages import Propose, ReplicaError

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kernel.ports import Clock, Completeness
+from kernel.ports.protocols import Clock, Completeness
 
 from .reads import ANSWER_S_MAX, Reads
 from .state import Replica

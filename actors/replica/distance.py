@@ -6,9 +6,9 @@ the failure of a leader would stop exclusive units on healthy machines.
 
 from __future__ import annotations
 
-from brain.store import Item, Store, prefix_end
-from fleet.cluster.leases import LEASE_S
-from fleet.records import ALIVE, MACHINES, MachineRecord
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.records import ALIVE, MACHINES, MachineRecord
+from argosy_core.store.store import Item, Store, prefix_end
 
 #: The election timeout in round trips, which covers TCP's retransmissions, and its limit in seconds.
 ELECTION_ROUND_TRIPS = 10

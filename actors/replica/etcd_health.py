@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final, Literal
 
 from kernel.actor import Actor
-from kernel.ports import Etcd, EtcdChange, EtcdError
+from kernel.ports.protocols import Etcd, EtcdChange, EtcdError
 
 #: Seconds for which writes must have failed before that is reported.
 PERSISTS_S: Final = 1.0

@@ -1,16 +1,16 @@
 """Asks all hosts about their logs before etcd gives its vote.  A part of the voter for etcd.
 
 etcd's vote protects committed entries only as long as etcd has them.  After it was restored from a backup, only hosts
-have the latest ones, and not every host does.  The rules are in ``brain/external.py``.
+have the latest ones, and not every host does.  The rules are in ``argosy_core/store/external.py``.
 """
 
 from __future__ import annotations
 
 import msgspec
 
-from brain import external
-from brain.external import HostLog, LogRecord
-from brain.messages import Message
+from argosy_core.store import external
+from argosy_core.store.external import HostLog, LogRecord
+from argosy_core.store.messages import Message
 from kernel.actor import Actor
 from transport.router import Router
 

@@ -1,8 +1,8 @@
 """The voter that keeps the cluster's log and vote in etcd.
 
 Every host has this actor, for its own Raft peer alone: it answers that peer's messages as another peer would, by
-the rules of ``brain/external.py``.  etcd's transactions decide between hosts.  A peer that lacks entries when it asks
-for the vote gets them from here, so the cluster keeps working as long as one host is left.
+the rules of ``argosy_core/store/external.py``.  etcd's transactions decide between hosts.  A peer that lacks entries
+when it asks for the vote gets them from here, so the cluster keeps working as long as one host is left.
 
 Its parts monitor etcd: whether it accepts writes (``etcd_health.py``), and whether it has lost any
 (``etcd_survey.py``).
@@ -20,18 +20,18 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from brain import external, snapshot
-from brain.codec import decode, encode
-from brain.external import LogRecord
-from brain.messages import Kind, Message
-from brain.protocol import EXTERNAL
-from brain.raft import QUIET, Raft
-from brain.raftlog import Entry
-from brain.wal import DamagedLogError
+from argosy_core.store import external, snapshot
+from argosy_core.store.codec import decode, encode
+from argosy_core.store.external import LogRecord
+from argosy_core.store.messages import Kind, Message
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import QUIET, Raft
+from argosy_core.store.raftlog import Entry
+from argosy_core.store.wal import DamagedLogError
 from kernel.actor import Actor, AskTimeout, handles
 from kernel.errors import ArgosyError, ExpectedError
 from kernel.mailbox import Promise
-from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
+from kernel.ports.protocols import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
 from transport.router import LinkDown, Router
 
 from .committed import CompareLog

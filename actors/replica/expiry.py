@@ -8,12 +8,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from brain import commands
-from brain.commands import Command
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.leases import PAUSE_S, LeaseKeeper
-from brain.store import StoreError
-from fleet.cluster.leases import KEEP_ALIVE_SHARE
+from argosy_core.rules.cluster.leases import KEEP_ALIVE_SHARE
+from argosy_core.store import commands
+from argosy_core.store.commands import Command
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.leases import PAUSE_S, LeaseKeeper
+from argosy_core.store.store import StoreError
 from kernel.mailbox import Promise
 
 from .distance import machine_leases

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from brain import commands, keyspace
-from brain.commands import Command
-from brain.keyspace import COMPACT, FORMAT, PLAIN
-from brain.protocol import EXTERNAL
-from brain.store import Store
-from fleet.records import MACHINES, key_of
+from argosy_core.rules.records import MACHINES, key_of
+from argosy_core.store import commands, keyspace
+from argosy_core.store.commands import Command
+from argosy_core.store.keyspace import COMPACT, FORMAT, PLAIN
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.store import Store
 
 from .state import Replica
 

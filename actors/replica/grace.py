@@ -11,15 +11,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Item, prefix_end
-from fleet.cluster.grace import GRACE, PAST_STALLS, STUCK_S, GracePeriod, PastStalls
-from fleet.cluster.stalls import STALLS, StallRecord
-from fleet.records import ALIVE, MACHINES, STATES, AliveRecord, StateRecord, key_of, name_in
-from fleet.storage import doubts
-from kernel.guard_reports import CALM_REPORT_S, Finding, GuardReport
-from kernel.ports import Net
+from argosy_core.rules.cluster.grace import GRACE, PAST_STALLS, STUCK_S, GracePeriod, PastStalls
+from argosy_core.rules.cluster.stalls import STALLS, StallRecord
+from argosy_core.rules.records import ALIVE, MACHINES, STATES, AliveRecord, StateRecord, key_of, name_in
+from argosy_core.rules.storage import doubts
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Item, prefix_end
+from kernel.ports.guard_reports import CALM_REPORT_S, Finding, GuardReport
+from kernel.ports.protocols import Net
 
 from .state import Replica
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from brain.protocol import EXTERNAL
-from brain.raft import Message, Raft
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Message, Raft
 
 #: ``index`` of a stand-in's reply to a heartbeat: all appends before it have arrived, and need not be repeated.
 ALL_RECEIVED: Final = 2**62

@@ -9,9 +9,9 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
-from brain.raft import HardState, Message, Ready, supersedes
-from brain.raftlog import Entry
-from kernel.ports import DiskError
+from argosy_core.store.raft import HardState, Message, Ready, supersedes
+from argosy_core.store.raftlog import Entry
+from kernel.ports.protocols import DiskError
 
 from .state import Replica, Runtime
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from brain.raft import Config, NotLeaderError, ProposalDroppedError
+from argosy_core.store.raft import Config, NotLeaderError, ProposalDroppedError
 from kernel.errors import ExpectedError
 from kernel.mailbox import Promise
 from kernel.system import System

@@ -1,6 +1,6 @@
 """The messages of the Raft peer, through which other actors use the store.
 
-Commands are built with the constructors in ``brain/commands.py``.
+Commands are built with the constructors in ``argosy_core/store/commands.py``.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
-from brain.messages import Message
-from brain.protocol import message_from_wire
-from brain.store import Event
-from fleet.records import Record
+from argosy_core.rules.records import Record
+from argosy_core.store.messages import Message
+from argosy_core.store.protocol import message_from_wire
+from argosy_core.store.store import Event
 from kernel.errors import CodedError
 from transport.codec import register_type, wire
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from brain.messages import KIND_NAMES
+from argosy_core.store.messages import KIND_NAMES
 from metrics.sample import Sample
 
 from .state import Replica

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 
-from brain import packing
-from brain.commands import Command
-from brain.store import StoreError
+from argosy_core.store import packing
+from argosy_core.store.commands import Command
+from argosy_core.store.store import StoreError
 from kernel.time_share import TimeShare
 
 from . import formats

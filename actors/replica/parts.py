@@ -7,7 +7,7 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from brain.store import Store, prefix_end
+from argosy_core.store.store import Store, prefix_end
 from kernel.turns import Turns
 
 #: The keys of one part.

@@ -13,16 +13,26 @@ from dataclasses import dataclass
 from itertools import chain, islice
 from typing import Final
 
-from brain import commands
-from brain.commands import Operation
-from brain.leases import LeaseKeeper
-from brain.store import Item, prefix_end
-from fleet.cluster import stalls
-from fleet.cluster.leases import LARGE_FLEET, LEASE_S, is_large_fleet
-from fleet.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
-from fleet.records import AGENTS, ALIVE, PLACES, STATES, AliveRecord, PlaceRecord, StateRecord, key_of, name_in
-from fleet.storage.daemons import STORAGE_UNITS
-from kernel.ports import KNOCK_S, Net
+from argosy_core.rules.cluster import stalls
+from argosy_core.rules.cluster.leases import LARGE_FLEET, LEASE_S, is_large_fleet
+from argosy_core.rules.cluster.stalls import STALL_S_MAX, STALLS, StallRecord
+from argosy_core.rules.records import (
+    AGENTS,
+    ALIVE,
+    PLACES,
+    STATES,
+    AliveRecord,
+    PlaceRecord,
+    StateRecord,
+    key_of,
+    name_in,
+)
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.leases import LeaseKeeper
+from argosy_core.store.store import Item, prefix_end
+from kernel.ports.protocols import KNOCK_S, Net
 
 from .distance import stored_machines
 from .grace import Grace

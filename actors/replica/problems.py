@@ -5,7 +5,7 @@ The error of a read or write that has timed out names these problems if they kee
 
 from __future__ import annotations
 
-from fleet.problem_codes import ProblemCode
+from argosy_core.rules.problem_codes import ProblemCode
 from kernel.problems import Problems
 
 from .messages import ReplicaError

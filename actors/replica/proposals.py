@@ -12,10 +12,10 @@ from collections import deque
 from hashlib import blake2b
 from typing import Any, Final
 
-from brain import auth, commands, entries
-from brain.codec import decode, decode_own, encode, shortened
-from brain.raft import ProposalDroppedError
-from brain.store import StoreError, is_well_formed, refusal_of
+from argosy_core.store import auth, commands, entries
+from argosy_core.store.codec import decode, decode_own, encode, shortened
+from argosy_core.store.raft import ProposalDroppedError
+from argosy_core.store.store import StoreError, is_well_formed, refusal_of
 from kernel.mailbox import Promise
 
 from .messages import NO_LEADER, NO_SPACE, OVERLOADED, TIMED_OUT, TOO_LARGE, Forward, Propose, ReplicaError

@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
-from brain.store import Store
-from kernel._defects import report_if_defect
+from argosy_core.store.store import Store
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
 from kernel.task import Wait
 

@@ -11,18 +11,18 @@ import logging
 from collections.abc import Callable, Iterator
 from contextlib import closing
 
-from brain import snapshot
-from brain.image import Image
-from brain.journal import part_name
-from brain.keyspace import HISTORY_REVISIONS
-from brain.protocol import EXTERNAL
-from brain.raft import Config, Kind, Message
-from brain.snapshot import Meta
-from brain.store import Store
-from brain.wal import DamagedLogError
-from kernel._defects import report_if_defect
+from argosy_core.store import snapshot
+from argosy_core.store.image import Image
+from argosy_core.store.journal import part_name
+from argosy_core.store.keyspace import HISTORY_REVISIONS
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Config, Kind, Message
+from argosy_core.store.snapshot import Meta
+from argosy_core.store.store import Store
+from argosy_core.store.wal import DamagedLogError
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
-from kernel.ports import DiskError
+from kernel.ports.protocols import DiskError
 from kernel.task import Wait
 from kernel.time_share import TimeShare
 from transport.errors import RemoteError

@@ -10,14 +10,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
-from brain.journal import Journal
-from brain.leases import LeaseKeeper, LogClock
-from brain.protocol import EXTERNAL
-from brain.raft import Config, HardState, Kind, Message, Raft, Role, Settings
-from brain.raftlog import RaftLog
-from brain.retention import AutoCompaction
-from brain.store import Store
-from kernel.ports import DiskError
+from argosy_core.store.journal import Journal
+from argosy_core.store.leases import LeaseKeeper, LogClock
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Config, HardState, Kind, Message, Raft, Role, Settings
+from argosy_core.store.raftlog import RaftLog
+from argosy_core.store.retention import AutoCompaction
+from argosy_core.store.store import Store
+from kernel.ports.protocols import DiskError
 from kernel.stats import Histogram, Latency
 from kernel.system import System
 from kernel.task import Wait
@@ -32,13 +32,13 @@ type DiskDone = Callable[[DiskError | None], None]
 #: Seconds of a Raft tick.
 TICK_S: Final = 0.05
 #: The most seconds between two ticks of a peer that is its cluster's only machine. It has nobody to hear from.
-#: A pause of the host within such a rest goes unnoticed, so it must not exceed ``brain.leases.PAUSE_S``.
+#: A pause of the host within such a rest goes unnoticed, so it must not exceed ``argosy_core.store.leases.PAUSE_S``.
 LONE_TICK_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
 class PeerSettings:
-    """Limits of the actor; Raft's own are in ``brain.raft.Settings``."""
+    """Limits of the actor; Raft's own are in ``argosy_core.store.raft.Settings``."""
 
     raft: Settings = field(default_factory=Settings)
     tick_s: float = TICK_S

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from brain.store import Event, StoreError
-from brain.watch import HistoryIndex, WatchHub, part_of
+from argosy_core.store.store import Event, StoreError
+from argosy_core.store.watch import HistoryIndex, WatchHub, part_of
 
 from .messages import Watch, Watched, Watching
 from .state import Replica

@@ -10,8 +10,8 @@ from collections.abc import Callable, ItemsView, Iterator, Mapping
 from itertools import islice
 from typing import Any
 
-from brain.keyspace import count_between
-from brain.store import Item, Store, prefix_end
+from argosy_core.store.keyspace import count_between
+from argosy_core.store.store import Item, Store, prefix_end
 
 from .messages import Watched
 

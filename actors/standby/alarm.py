@@ -11,18 +11,18 @@ from typing import Any
 
 import msgspec
 
-from brain import locks
-from brain.store import Store, prefix_end
-from fleet.cluster._standby import heirs
-from fleet.notify import delivery, standby_alarm
-from fleet.notify.port import Sender
-from fleet.notify.records import TARGETS, Target
-from fleet.notify.standby_alarm import PLANNED_S, SILENT_S, Alarm
-from fleet.rebuild.records import REBUILD, is_held
-from fleet.records import LOCKS, MACHINES, ORDERS, MachineRecord, Orders, key_of, name_in
-from fleet.troubles.excuses import SERVICE_S
+from argosy_core.rules.cluster.standby import heirs
+from argosy_core.rules.notify import delivery, standby_alarm
+from argosy_core.rules.notify.port import Sender
+from argosy_core.rules.notify.records import TARGETS, Target
+from argosy_core.rules.notify.standby_alarm import PLANNED_S, SILENT_S, Alarm
+from argosy_core.rules.rebuild.records import REBUILD, is_held
+from argosy_core.rules.records import LOCKS, MACHINES, ORDERS, MachineRecord, Orders, key_of, name_in
+from argosy_core.rules.troubles.excuses import SERVICE_S
+from argosy_core.store import locks
+from argosy_core.store.store import Store, prefix_end
 from kernel.actor import handles
-from kernel.ports import Clock, PrivateFile
+from kernel.ports.protocols import Clock, PrivateFile
 from transport.router import Router
 
 from ..notify_urls import send_to

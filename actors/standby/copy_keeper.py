@@ -13,20 +13,20 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import prefix_end
-from fleet._url_passwords import scrubbed
-from fleet.cluster._standby import heirs
-from fleet.records import key_of, name_in
-from fleet.standby.readiness import COPY_REPORTS, ROWS_MAX, UNSAVED, CopyReport, Readiness, readiness_of
-from fleet.standby.records import Source
-from fleet.standby.sources import Group, is_outdated, with_room
-from fleet.volumes.usage import contains
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.standby import heirs
+from argosy_core.rules.records import key_of, name_in
+from argosy_core.rules.standby.readiness import COPY_REPORTS, ROWS_MAX, UNSAVED, CopyReport, Readiness, readiness_of
+from argosy_core.rules.standby.records import Source
+from argosy_core.rules.standby.sources import Group, is_outdated, with_room
+from argosy_core.rules.url_passwords import scrubbed
+from argosy_core.rules.volumes.usage import contains
+from argosy_core.store import commands
+from argosy_core.store.store import prefix_end
 from kernel.actor import Ref, handles
+from kernel.defects import report_if_defect
 from kernel.errors import ArgosyError, Failed
-from kernel.ports import Clock, VolumeError, Volumes
-from kernel.warm_copies import WarmCopies, WarmCopy
+from kernel.ports.protocols import Clock, VolumeError, Volumes
+from kernel.ports.warm_copies import WarmCopies, WarmCopy
 
 from ..replica.state import Replica
 from ..store_client import StoreClient

@@ -10,23 +10,23 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Store
-from fleet.apps.records import APPS, AppRecord, release_key, set_of
-from fleet.apps.release_history import fail, finish
-from fleet.apps.restore_record import RESTORES, RestoreRecord
-from fleet.backups import tasks
-from fleet.causes import Cause
-from fleet.ingress.floating import FLOATING_UNIT
-from fleet.ingress.records import CONFIG, UNIT, IngressConfig
-from fleet.records import ORDERS, PLACES, ROLLOUTS, UNITS, Desired, Orders, UnitRecord, key_of
-from fleet.retirement.records import RETIREMENT
-from fleet.standby import steps
-from fleet.standby.planning import is_undone
-from fleet.standby.takeover import TAKEOVER, Group, Survivors, Takeover
-from fleet.unitfile import dialect, names, parser
-from fleet.volumes import operations
+from argosy_core.rules.apps.records import APPS, AppRecord, release_key, set_of
+from argosy_core.rules.apps.releases.history import fail, finish
+from argosy_core.rules.apps.restore_record import RESTORES, RestoreRecord
+from argosy_core.rules.backups import tasks
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.ingress.floating import FLOATING_UNIT
+from argosy_core.rules.ingress.records import CONFIG, UNIT, IngressConfig
+from argosy_core.rules.records import ORDERS, PLACES, ROLLOUTS, UNITS, Desired, Orders, UnitRecord, key_of
+from argosy_core.rules.retirement.records import RETIREMENT
+from argosy_core.rules.standby import steps
+from argosy_core.rules.standby.planning import is_undone
+from argosy_core.rules.standby.takeover import TAKEOVER, Group, Survivors, Takeover
+from argosy_core.rules.unitfile import dialect, names, parser
+from argosy_core.rules.volumes import operations
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Store
 
 from ..leader.scheduling import inventory
 from ..leader.volumes import volume_records

@@ -6,16 +6,15 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from brain.store import Store, prefix_end
-from fleet.apps.clones.records import CLONES
-from fleet.apps.data_jobs import release_backup_unit
-from fleet.apps.records import APPS, owner_of
-from fleet.backups._history import HISTORIES, BackupHistory
-from fleet.backups._known_repositories import key_of_address
-from fleet.backups.storage import path_volumes
-from fleet.backups.tasks import backup_unit
-from fleet.backups.volume_backups import secrets_of, unit_stem
-from fleet.records import (
+from argosy_core.rules.apps.clones.records import CLONES
+from argosy_core.rules.apps.data_jobs import release_backup_unit
+from argosy_core.rules.apps.records import APPS, owner_of
+from argosy_core.rules.backups.history import HISTORIES, BackupHistory
+from argosy_core.rules.backups.known_repositories import key_of_address
+from argosy_core.rules.backups.storage import path_volumes
+from argosy_core.rules.backups.tasks import backup_unit
+from argosy_core.rules.backups.volume_backups import secrets_of, unit_stem
+from argosy_core.rules.records import (
     DONE,
     MACHINES,
     SECRETS,
@@ -29,11 +28,12 @@ from fleet.records import (
     key_of,
     names_in,
 )
-from fleet.standby.sources import Group, Holding, rewinds_of
-from fleet.unitfile import parser
-from fleet.unitfile.container.mounts import PATH_VOLUME
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import loss, old_copies, usage
+from argosy_core.rules.standby.sources import Group, Holding, rewinds_of
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.container.mounts import PATH_VOLUME
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import loss, old_copies, usage
+from argosy_core.store.store import Store, prefix_end
 
 from ..backups.repositories import chosen_repositories
 from ..stored_units import template_of, unit_record

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import cache, cached_property
 
-from brain.store import Store
-from fleet.apps.clones.records import CLONES
-from fleet.apps.records import APPS, RELEASES, AppRecord, Contents, owner_of
-from fleet.apps.restore_record import RESTORES, RestoreRecord
-from fleet.ingress import settings
-from fleet.ingress.records import CONFIG, IngressConfig
-from fleet.records import (
+from argosy_core.rules.apps.clones.records import CLONES
+from argosy_core.rules.apps.records import APPS, RELEASES, AppRecord, Contents, owner_of
+from argosy_core.rules.apps.restore_record import RESTORES, RestoreRecord
+from argosy_core.rules.ingress import settings
+from argosy_core.rules.ingress.records import CONFIG, IngressConfig
+from argosy_core.rules.records import (
     DONE,
     ORDERS,
     PLACES,
@@ -32,9 +31,10 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.standby.planning import LastKnown
-from fleet.unitfile import names
-from fleet.volumes import old_copies
+from argosy_core.rules.standby.planning import LastKnown
+from argosy_core.rules.unitfile import names
+from argosy_core.rules.volumes import old_copies
+from argosy_core.store.store import Store
 
 from ..leader.scheduling import inventory
 from ..leader.volumes import storage_ledger

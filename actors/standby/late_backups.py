@@ -7,14 +7,14 @@ import math
 from functools import partial
 from typing import Any, ClassVar
 
-from brain import commands
-from brain.store import Store
-from fleet._url_passwords import without_password
-from fleet.cluster.late_writes import late_backups
-from fleet.cluster.lineage import LINEAGE, Lineage
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.late_writes import late_backups
+from argosy_core.rules.cluster.lineage import LINEAGE, Lineage
+from argosy_core.rules.url_passwords import without_password
+from argosy_core.store import commands
+from argosy_core.store.store import Store
 from kernel.actor import handles
-from kernel.ports import Volumes
+from kernel.defects import report_if_defect
+from kernel.ports.protocols import Volumes
 
 from ..backups.repositories import chosen_repositories, open_repository
 from ..leader.leader_actor import WRITE_S, LeaderActor, Round

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item, Store, prefix_end
-from fleet.cluster.late_writes import LATE_WRITES, LateWrites, Sighting, noted
-from fleet.cluster.lineage import LINEAGE, Lineage
-from fleet.records import key_of, name_in
-from fleet.troubles._acceptance import covers
-from fleet.troubles.late_writes import id_for, of_late_writes
-from fleet.troubles.trouble import Trouble
+from argosy_core.rules.cluster.late_writes import LATE_WRITES, LateWrites, Sighting, noted
+from argosy_core.rules.cluster.lineage import LINEAGE, Lineage
+from argosy_core.rules.records import key_of, name_in
+from argosy_core.rules.troubles.acceptance import covers
+from argosy_core.rules.troubles.data.late_writes import id_for, of_late_writes
+from argosy_core.rules.troubles.trouble import Trouble
+from argosy_core.store import commands
+from argosy_core.store.store import Item, Store, prefix_end
 
 #: The name of the actor that searches for late backups.
 LATE_BACKUPS = "late-backups"

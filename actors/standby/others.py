@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from brain.store import Store, prefix_end
-from fleet.cluster.lineage import LostMachine
-from fleet.records import MACHINES, MachineRecord, name_in
+from argosy_core.rules.cluster.lineage import LostMachine
+from argosy_core.rules.records import MACHINES, MachineRecord, name_in
+from argosy_core.store.store import Store, prefix_end
 
 
 def other_machines(store: Store, members: Mapping[str, tuple[str, str, str]], own: str) -> dict[str, LostMachine]:

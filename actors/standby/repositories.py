@@ -9,15 +9,15 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from brain.store import Store
-from fleet._url_passwords import scrubbed
-from fleet.standby.records import Source
-from fleet.standby.sources import Group, sources_of
-from kernel._defects import report_if_defect
-from kernel.backups import Repository, Snapshot
+from argosy_core.rules.standby.records import Source
+from argosy_core.rules.standby.sources import Group, sources_of
+from argosy_core.rules.url_passwords import scrubbed
+from argosy_core.store.store import Store
+from kernel.defects import report_if_defect
 from kernel.mailbox import Promise
-from kernel.ports import Volumes
-from kernel.warm_copies import WarmCopy
+from kernel.ports.backups import Repository, Snapshot
+from kernel.ports.protocols import Volumes
+from kernel.ports.warm_copies import WarmCopy
 
 from ..backups.repositories import open_without_leader
 from ..store_client import StoreClient

@@ -1,4 +1,4 @@
-"""The leader's actor that carries out a takeover; ``fleet/standby/steps.py`` has its decisions.
+"""The leader's actor that carries out a takeover; ``argosy_core/rules/standby/steps.py`` has its decisions.
 
 Each round changes one group, in one transaction with the operation or the starts that follow from it.  So after a crash
 the takeover continues from its record.
@@ -12,13 +12,12 @@ from typing import ClassVar
 import msgspec
 from msgspec.structs import replace
 
-from brain import commands
-from fleet.apps.records import APPS, RELEASES, AppRecord, Contents
-from fleet.deploy import health
-from fleet.deploy.health import Run
-from fleet.ingress.claims import claims_of
-from fleet.ingress.records import CONFIG, UNIT
-from fleet.records import (
+from argosy_core.rules.apps.records import APPS, RELEASES, AppRecord, Contents
+from argosy_core.rules.deploy import health
+from argosy_core.rules.deploy.health import Run
+from argosy_core.rules.ingress.claims import claims_of
+from argosy_core.rules.ingress.records import CONFIG, UNIT
+from argosy_core.rules.records import (
     ALIVE,
     DONE,
     LAST_VOLUME_OPERATION,
@@ -39,12 +38,13 @@ from fleet.records import (
     key_of,
     names_in,
 )
-from fleet.standby import steps
-from fleet.standby.takeover import TAKEOVER, Group, Return, Stage, Takeover
-from fleet.steering.records import DNS_STATE, HOLDER, STEERING, DnsState, Holder
-from fleet.volumes.operations import RUNNING_MAX
-from kernel._defects import suppress_and_report
+from argosy_core.rules.standby import steps
+from argosy_core.rules.standby.takeover import TAKEOVER, Group, Return, Stage, Takeover
+from argosy_core.rules.steering.records import DNS_STATE, HOLDER, STEERING, DnsState, Holder
+from argosy_core.rules.volumes.operations import RUNNING_MAX
+from argosy_core.store import commands
 from kernel.actor import Ref
+from kernel.defects import suppress_and_report
 from transport.router import Router
 
 from ..leader.indexed import IndexedActor
@@ -52,7 +52,7 @@ from ..leader.ingress_polls import ask_ingresses
 from ..leader.leader_actor import Round, Transaction
 from ..leader.scheduling import inventory
 from ..leader.scheduling.scheduler import Unplaced
-from ..operator.verbs.ingress import COUNT_HERE
+from ..operator.verbs.traffic.ingress import COUNT_HERE
 from ..ports import Ports
 
 #: The most units that one transaction starts.

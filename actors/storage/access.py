@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from brain.store import Item
-from fleet.records import SECRETS, key_of
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, StorageCluster
-from fleet.storage.status import StorageStatus
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER, StorageCluster
+from argosy_core.rules.storage.status import StorageStatus
+from argosy_core.store.store import Item
 from kernel.errors import Missing
 
 from ..replica.messages import Range

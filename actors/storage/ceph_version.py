@@ -9,10 +9,10 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 
-from fleet.storage.server_port import Fitness, StorageServers
-from fleet.updates.probes import MachineProbe
-from kernel.boot_record import BootRecord
+from argosy_core.rules.storage.server_port import Fitness, StorageServers
+from argosy_core.rules.updates.probes import MachineProbe
 from kernel.errors import Failed
+from kernel.ports.boot_record import BootRecord
 from kernel.turns import Turns
 
 

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import logging
 
-from brain import commands
-from fleet.records import key_of
-from fleet.storage.snapshots import SNAPSHOTS
-from fleet.storage.volumes import CLIENTS, REFUSAL_CHARS_MAX, REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
-from kernel.replicated import StorageError, StorageTimeout, Stored
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.snapshots import SNAPSHOTS
+from argosy_core.rules.storage.volumes import (
+    CLIENTS,
+    REFUSAL_CHARS_MAX,
+    REPLICATED,
+    USAGE,
+    ReplicatedVolume,
+    VolumeUsage,
+)
+from argosy_core.store import commands
+from kernel.ports.replicated import StorageError, StorageTimeout, Stored
 
 from .link import Link
 

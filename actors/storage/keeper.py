@@ -10,9 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item, Store
-from fleet.records import (
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     ORDERS,
@@ -28,17 +26,19 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.records.updates import State
-from fleet.storage import distances, judgement, membership, notices, releases, spread
-from fleet.storage._links import UNREACHED, Unreached, broken_link
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, FAILURE, SERVER_SEED, Member, Phase, StorageCluster
-from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS, unit_file
-from fleet.storage.membership import Applicant
-from fleet.storage.server_port import StorageServers, Survey
-from fleet.storage.status import STATUS, Health, StorageStatus
-from fleet.unitfile import readings
-from kernel._defects import report_if_defect
+from argosy_core.rules.records.updates import State
+from argosy_core.rules.storage import distances, judgement, membership, notices, releases, spread
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER, FAILURE, SERVER_SEED, Member, Phase, StorageCluster
+from argosy_core.rules.storage.daemons import ROLE_KEY, STORAGE_UNITS, unit_file
+from argosy_core.rules.storage.links import UNREACHED, Unreached, broken_link
+from argosy_core.rules.storage.membership import Applicant
+from argosy_core.rules.storage.server_port import StorageServers, Survey
+from argosy_core.rules.storage.status import STATUS, Health, StorageStatus
+from argosy_core.rules.unitfile import readings
+from argosy_core.store import commands
+from argosy_core.store.store import Item, Store
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 from metrics.sample import Sample
 from transport.handshake import AGENT
 from transport.router import Router

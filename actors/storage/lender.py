@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import logging
 
-from brain import commands
-from fleet.records import key_of
-from fleet.storage import pressure
-from fleet.storage.status import STATUS, StorageStatus
-from fleet.storage.volumes import REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
-from kernel._defects import report_if_defect, suppress_and_report
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage import pressure
+from argosy_core.rules.storage.status import STATUS, StorageStatus
+from argosy_core.rules.storage.volumes import REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
+from argosy_core.store import commands
 from kernel.actor import Ref, handles
+from kernel.defects import report_if_defect, suppress_and_report
 from kernel.errors import Failed, Missing
-from kernel.replicated import Replicated, Stored
+from kernel.ports.replicated import Replicated, Stored
 
-from ..operator.verbs.backup import LOAN_S, LoanArguments
+from ..operator.verbs.backups.volume_backup import LOAN_S, LoanArguments
 from ..replica.messages import Range
 from ..store_client import StoreClient
 from .access import READ_S

@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from functools import partial
 
-from brain import commands
-from brain.commands import Compare
-from fleet.records import ALIVE, VOLUMES, key_of
-from fleet.storage.volumes import CLIENTS, Client, Clients
-from kernel.replicated import Attachment, Replicated, Stored
+from argosy_core.rules.records import ALIVE, VOLUMES, key_of
+from argosy_core.rules.storage.volumes import CLIENTS, Client, Clients
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare
+from kernel.ports.replicated import Attachment, Replicated, Stored
 
 from ..local.store import StoreAccess
 from ..store_client import StoreClient

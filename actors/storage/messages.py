@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from msgspec import Struct
 
-from kernel.replicated import Stored
+from kernel.ports.replicated import Stored
 
 #: The actor's path.
 MOUNTER = "mounter"

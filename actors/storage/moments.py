@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
-from brain.store import Item
-from fleet.records import ALIVE, MACHINES, MachineRecord, key_of
-from fleet.storage.volumes import CLIENTS, Clients, ReplicatedVolume
+from argosy_core.rules.records import ALIVE, MACHINES, MachineRecord, key_of
+from argosy_core.rules.storage.volumes import CLIENTS, Clients, ReplicatedVolume
+from argosy_core.store.store import Item
 
 from ..volume_pauses import PAUSE_S, Quiesce, Resume
 from ..volume_worker import LIST_S, ChangeSnapshots, Workers

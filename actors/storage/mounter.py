@@ -10,19 +10,19 @@ import math
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from brain.store import Item
-from fleet.problem_codes import ProblemCode
-from fleet.records import AGENTS, ALIVE, MACHINES, PLACES, MachineRecord, key_of, name_in
-from fleet.storage.cluster import StorageCluster
-from fleet.storage.doubts import CUT_OFF, DOUBTS, host_doubt
-from fleet.storage.status import STATUS, Health
-from fleet.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
-from kernel._defects import report_if_defect
+from argosy_core.rules.problem_codes import ProblemCode
+from argosy_core.rules.records import AGENTS, ALIVE, MACHINES, PLACES, MachineRecord, key_of, name_in
+from argosy_core.rules.storage.cluster import StorageCluster
+from argosy_core.rules.storage.doubts import CUT_OFF, DOUBTS, host_doubt
+from argosy_core.rules.storage.status import STATUS, Health
+from argosy_core.rules.storage.volumes import CLIENTS, REPLICATED, Client, Clients, ReplicatedVolume
+from argosy_core.store.store import Item
 from kernel.actor import Ref, handles
+from kernel.defects import report_if_defect
 from kernel.errors import Missing
-from kernel.replicated import Attachment, Connection, Replicated, StorageError, StorageTimeout, Stored, lineage
+from kernel.ports.replicated import Attachment, Connection, Replicated, StorageError, StorageTimeout, Stored, lineage
 
-from ..local._supervisors import supervisors_of
+from ..local.supervisors import supervisors_of
 from ..store_client import Mirror, StoreClient
 from . import chores, reach, takeover
 from .access import follow_cluster, read_key, status_of

@@ -1,6 +1,6 @@
 """Finds out whether this machine alone cannot reach the storage, and helps others to find that out.
 
-These are parts of the mounter.  See :mod:`fleet.storage.doubts`.
+These are parts of the mounter.  See :mod:`argosy_core.rules.storage.doubts`.
 """
 
 from __future__ import annotations
@@ -9,15 +9,15 @@ import logging
 from collections import deque
 from collections.abc import Callable
 
-from brain import commands
-from fleet.records import key_of, names_in
-from fleet.storage import doubts
-from fleet.storage.doubts import DOUBTS, TESTIMONIES, Testimony
-from kernel.replicated import StorageError, StorageTimeout
+from argosy_core.rules.records import key_of, names_in
+from argosy_core.rules.storage import doubts
+from argosy_core.rules.storage.doubts import DOUBTS, TESTIMONIES, Testimony
+from argosy_core.store import commands
+from kernel.ports.replicated import StorageError, StorageTimeout
 
 from ..store_client import Mirror
-from ._progress import Progress
 from .link import Link, put_leased
+from .progress import Progress
 
 logger = logging.getLogger("argosy.storage")
 

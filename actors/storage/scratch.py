@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from contextlib import suppress
 
-from kernel.replicated import Kind, StorageError, Stored
+from kernel.ports.replicated import Kind, StorageError, Stored
 
 from .link import Link
 

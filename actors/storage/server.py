@@ -8,21 +8,21 @@ from functools import partial
 
 import msgspec
 
-from fleet.cluster.stalls import STALLS
-from fleet.records import ALIVE, key_of
-from fleet.storage.cluster import SERVER_SEED, Member, Phase, StorageCluster
-from fleet.storage.daemons import Daemon
-from fleet.storage.server_port import Fitness, Setup, StorageServers, Survey
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.rules.storage.cluster import SERVER_SEED, Member, Phase, StorageCluster
+from argosy_core.rules.storage.daemons import Daemon
+from argosy_core.rules.storage.server_port import Fitness, Setup, StorageServers, Survey
 from kernel.actor import Ref, handles
+from kernel.defects import report_if_defect
 from kernel.errors import Failed
-from kernel.ports import Clock, Slots
+from kernel.ports.protocols import Clock, Slots
 
 from ..operator.command import Command
 from ..store_client import RETRY_S, Mirror, StoreClient
-from ._link_watch import LinkWatch
 from .access import follow_cluster, read_key
 from .ceph_version import awaits_commit
+from .link_watch import LinkWatch
 from .server_requests import CLOCK, ERASE, EXAMINE, ROUND_TRIPS, TEND, DaemonEnded, DaemonFound, PrepareDaemon
 
 logger = logging.getLogger("argosy.storage")

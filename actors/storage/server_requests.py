@@ -7,17 +7,17 @@ from dataclasses import dataclass, replace
 
 import msgspec
 
-from brain.store import Store
-from fleet.network.ranges import bridge_address
-from fleet.network.records import SUBNETS, SubnetRecord
-from fleet.records import MachineRecord, key_of
-from fleet.storage.cluster import Distance, Member, Phase, StorageCluster
-from fleet.storage.daemons import Daemon
-from fleet.storage.membership import CLOCK_SKEW_S_MAX, ROUND_TRIP_S_MAX, Applicant
-from fleet.storage.server_port import Fitness, Survey
-from kernel._defects import report_if_defect, suppress_and_report
+from argosy_core.rules.network.ranges import bridge_address
+from argosy_core.rules.network.records import SUBNETS, SubnetRecord
+from argosy_core.rules.records import MachineRecord, key_of
+from argosy_core.rules.storage.cluster import Distance, Member, Phase, StorageCluster
+from argosy_core.rules.storage.daemons import Daemon
+from argosy_core.rules.storage.membership import CLOCK_SKEW_S_MAX, ROUND_TRIP_S_MAX, Applicant
+from argosy_core.rules.storage.server_port import Fitness, Survey
+from argosy_core.store.store import Store
+from kernel.defects import report_if_defect, suppress_and_report
 from kernel.errors import Failed
-from kernel.ports import Clock
+from kernel.ports.protocols import Clock
 from transport.router import Router
 
 from ..operator.command import Command

@@ -10,11 +10,11 @@ from __future__ import annotations
 import errno
 import logging
 
-from brain import commands
-from brain.commands import Compare
-from fleet.records import key_of
-from fleet.storage.volumes import REPLICATED, Client, ReplicatedVolume
-from kernel.replicated import StorageError, Stored
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.volumes import REPLICATED, Client, ReplicatedVolume
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare
+from kernel.ports.replicated import StorageError, Stored
 
 from .link import POLL_S, Link
 

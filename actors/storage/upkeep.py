@@ -9,22 +9,23 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.apps import release_history, way_back
-from fleet.apps.records import APPS, AppRecord, Phase
-from fleet.apps.remembered import REMEMBERED, Remembered
-from fleet.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VolumeOperation, key_of, name_in
-from fleet.storage import pressure, snapshots
-from fleet.storage.cluster import CLUSTER
-from fleet.storage.ledger import Ledger
-from fleet.storage.pressure import Victim
-from fleet.storage.snapshots import SNAPSHOTS, Snapshots, VolumeSnapshot
-from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume
-from fleet.volumes.kept import Reclamation
-from fleet.wording import format_size
-from kernel._defects import report_if_defect
+from argosy_core.rules.apps import way_back
+from argosy_core.rules.apps.records import APPS, AppRecord, Phase
+from argosy_core.rules.apps.releases import history
+from argosy_core.rules.apps.remembered import REMEMBERED, Remembered
+from argosy_core.rules.records import ALIVE, MACHINES, VOLUME_OPERATIONS, VolumeOperation, key_of, name_in
+from argosy_core.rules.storage import pressure, snapshots
+from argosy_core.rules.storage.cluster import CLUSTER
+from argosy_core.rules.storage.ledger import Ledger
+from argosy_core.rules.storage.pressure import Victim
+from argosy_core.rules.storage.snapshots import SNAPSHOTS, Snapshots, VolumeSnapshot
+from argosy_core.rules.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume
+from argosy_core.rules.volumes.kept import Reclamation
+from argosy_core.rules.wording import format_size
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 from kernel.errors import Failed
 from transport.router import Router
 
@@ -136,13 +137,13 @@ class VolumeUpkeep(LeaderActor):
         changes = list[commands.Operation]()
         records = {volume: record for volume in app.deployment.snapshots if (record := ledger.active(volume))}
         if yields and not pressure.has_room_to_yield(ledger, records, self._needed(ledger)):
-            after = release_history.with_snapshots(app, now, {}, "the replicated storage has no room for them")
+            after = history.with_snapshots(app, now, {}, "the replicated storage has no room for them")
         elif why := ledger.snapshot_shortage(records.values()):
-            after = release_history.fail(app, f"there is no room for snapshots: {why}")
+            after = history.fail(app, f"there is no room for snapshots: {why}")
         else:
             name = snapshots.release_name(app.releases[-1].number, now, yields)
             problem = await self._take(key, app.releases[-1].began, name, records)
-            after = release_history.with_snapshots(app, now, dict.fromkeys(records, name), problem)
+            after = history.with_snapshots(app, now, dict.fromkeys(records, name), problem)
             ledger = self._ledger()
             for record in filter(lambda one: one.name in ledger.created, records.values()):
                 known = Snapshots(ledger.snapshots_of(record)).with_new(name, ledger.used(record))

@@ -7,14 +7,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
-from fleet.container.arguments import ContainerRun
-from fleet.service import Service
-from fleet.service_types import Run
-from fleet.sessions import Attach, Channel, Execute
-from fleet.unitfile import execution
-from fleet.unitfile.environment import WARNINGS_MAX, Reader, read, read_legacy
-from fleet.unitfile.spec import UnitSpec
-from fleet.workloads import Instance, Process, Processes, Session
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.service import Service
+from argosy_core.rules.service_types import Run
+from argosy_core.rules.sessions import Attach, Channel, Execute
+from argosy_core.rules.unitfile import execution
+from argosy_core.rules.unitfile.environment import WARNINGS_MAX, Reader, read, read_legacy
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.workloads import Instance, Process, Processes, Session
 
 from .drivers import FIRST_START, CommandContext, driver_of
 from .hooks.hook import Hook

@@ -19,7 +19,7 @@ from .workload import Workload
 class UnitContext:
     """One unit on one machine, for one incarnation of its manager."""
 
-    unit: str  # its local name; see ``fleet/records/_sides.py``
+    unit: str  # its local name; see ``argosy_core/rules/records/sides.py``
     here: Here
     turns: Turns  # the unit manager
     machine: Ref  # the machine actor

@@ -15,20 +15,20 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from fleet import _store_endpoint
-from fleet.container import arguments
-from fleet.container.arguments import ContainerRun
-from fleet.recovery import Notes
-from fleet.service import Service
-from fleet.service_types import Action, Exit, Run
-from fleet.sessions import Execute
-from fleet.unitfile import execution
-from fleet.unitfile.container import _store_access, assembly, variables
-from fleet.unitfile.container.section import ContainerSpec
-from fleet.unitfile.environment import Reader, read_legacy
-from fleet.unitfile.host_ports import tcp_targets
-from fleet.unitfile.spec import ExecCommand, UnitSpec
-from fleet.workloads import NOT_CREATED, Event, Inside, Instance, Process, Runner
+from argosy_core.rules import store_endpoint
+from argosy_core.rules.container import arguments
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.service import Service
+from argosy_core.rules.service_types import Action, Exit, Run
+from argosy_core.rules.sessions import Execute
+from argosy_core.rules.unitfile import execution
+from argosy_core.rules.unitfile.container import assembly, store_access, variables
+from argosy_core.rules.unitfile.container.section import ContainerSpec
+from argosy_core.rules.unitfile.environment import Reader, read_legacy
+from argosy_core.rules.unitfile.host_ports import tcp_targets
+from argosy_core.rules.unitfile.spec import ExecCommand, UnitSpec
+from argosy_core.rules.workloads import NOT_CREATED, Event, Inside, Instance, Process, Runner
 
 from ..ports import Ports
 from .messages import Here
@@ -153,7 +153,7 @@ class ContainerDriver(Driver):
 
     def endpoint(self, here: Here) -> str:
         return (
-            _store_endpoint.ENDPOINT if has_own_listener(self.spec, here) else here.container_endpoint or here.endpoint
+            store_endpoint.ENDPOINT if has_own_listener(self.spec, here) else here.container_endpoint or here.endpoint
         )
 
     def command(self, service: Service, action: Run, context: CommandContext) -> Process | Inside | ContainerRun:
@@ -188,8 +188,8 @@ class ContainerDriver(Driver):
         It gets no cgroup: the limits are the container's.
         """
         environment = {**context.environment, **_step_variables(service, action.step)}
-        if environment.get(_store_access.VARIABLE) == _store_endpoint.ENDPOINT:
-            environment[_store_access.VARIABLE] = context.machine_endpoint
+        if environment.get(store_access.VARIABLE) == store_endpoint.ENDPOINT:
+            environment[store_access.VARIABLE] = context.machine_endpoint
         setup = replace(execution.arguments(self.spec, action.command, False, ""), cgroup=None, access="none")
         return Process(action.command.expand(environment), environment, False, setup)
 
@@ -239,9 +239,9 @@ def driver_of(spec: UnitSpec) -> Driver:
 
 def has_own_listener(spec: UnitSpec, here: Here) -> bool:
     """Return whether the host offers the store inside a unit's container. A usable listener on ``docker0`` wins."""
-    if here.container_endpoint and _store_access.reaches_machine(spec):
+    if here.container_endpoint and store_access.reaches_machine(spec):
         return False
-    return here.enters_containers and _store_access.wants_listener(spec)
+    return here.enters_containers and store_access.wants_listener(spec)
 
 
 def _step_variables(service: Service, step: str) -> dict[str, str]:

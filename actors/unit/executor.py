@@ -1,4 +1,5 @@
-"""Connects the pure state machine of a service (``fleet/service.py``) to the real processes or container of a unit.
+"""Connects the pure state machine of a service (``argosy_core/rules/service.py``) to the real processes or container of
+a unit.
 
 Those are called the unit's *workload*. Its events are fed into the state machine, whose actions are carried out as
 commands, signals and timers. Whether the unit may run on this machine is decided by the unit manager, never here.
@@ -10,21 +11,19 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fleet import workloads
-from fleet.causes import OF_PULLS, Cause
-from fleet.container.kept import may_prevent_start
-from fleet.images.names import shortened
-from fleet.records.units import Insight, Served
-from fleet.recovery import Found, is_start, recover
-from fleet.service import Service
-from fleet.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
-from fleet.unitfile.container.section import HEAL
-from fleet.unitfile.parser import secret_names
-from fleet.wording import format_size
+from argosy_core.rules import workloads
+from argosy_core.rules.causes import OF_PULLS, Cause
+from argosy_core.rules.container.kept import may_prevent_start
+from argosy_core.rules.images.names import shortened
+from argosy_core.rules.records.units import Insight, Served
+from argosy_core.rules.recovery import Found, is_start, recover
+from argosy_core.rules.service import Service
+from argosy_core.rules.service_types import Action, Arm, Changed, Disarm, Exit, Extend, FindMain, Kill, Run, Sub
+from argosy_core.rules.unitfile.container.section import HEAL
+from argosy_core.rules.unitfile.parser import secret_names
+from argosy_core.rules.wording import format_size
 from kernel.actor import Timer
 
-from ._slow_checks import SlowChecks
-from ._start_checks import StartChecks
 from .commands import Commands
 from .context import UnitContext
 from .drivers import driver_of
@@ -36,6 +35,8 @@ from .main_process import MainProcessSearch
 from .messages import Placement
 from .permission import ASK_AGAIN_S
 from .sessions import Sessions
+from .slow_checks import SlowChecks
+from .start_checks import StartChecks
 from .status import Status
 from .timers import ServiceTimers
 from .workload import Link

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
 
-from fleet import healing
-from fleet.unitfile.secrets import is_login
-from kernel._defects import report_if_defect
+from argosy_core.rules import healing
+from argosy_core.rules.unitfile.secrets import is_login
 from kernel.actor import Timer
+from kernel.defects import report_if_defect
 
 from .context import UnitContext
 from .hooks.secrets import READ_TIMEOUT_S

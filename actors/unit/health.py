@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable
 
-from fleet.unitfile.spec import HealthCheck, UnitSpec
-from fleet.workloads import Probe
+from argosy_core.rules.unitfile.spec import HealthCheck, UnitSpec
+from argosy_core.rules.workloads import Probe
 from kernel.turns import Turns
 
 from ..ports import Ports

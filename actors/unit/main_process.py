@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from fleet.service import Service
-from fleet.service_types import Action, Sub
-from fleet.workloads import MainFound
+from argosy_core.rules.service import Service
+from argosy_core.rules.service_types import Action, Sub
+from argosy_core.rules.workloads import MainFound
 from kernel.turns import Turns
 
 from .status import Status

@@ -1,17 +1,18 @@
 """Messages between a machine and the supervisors of its units.
 
-A supervisor runs one side of a unit, and calls itself by that side's local name (``fleet/records/_sides.py``).
+A supervisor runs one side of a unit, and calls itself by that side's local name
+(``argosy_core/rules/records/sides.py``).
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fleet.records import EndpointRecord, StateRecord
-from fleet.records._sides import name_on_side
-from fleet.records.units import Insight, Served
-from fleet.sessions import Channel, Execute
-from fleet.unitfile.draft import MachineSpecifiers
+from argosy_core.rules.records import EndpointRecord, StateRecord
+from argosy_core.rules.records.sides import name_on_side
+from argosy_core.rules.records.units import Insight, Served
+from argosy_core.rules.sessions import Channel, Execute
+from argosy_core.rules.unitfile.draft import MachineSpecifiers
 
 
 @dataclass(frozen=True, slots=True)

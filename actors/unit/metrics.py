@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fleet.records import StateRecord
+from argosy_core.rules.records import StateRecord
 from kernel.mailbox import Mailbox
 from metrics.sample import Sample
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kernel._defects import report_if_defect
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 from kernel.turns import Turns
 
 from .messages import MayStart, Placement

@@ -6,16 +6,16 @@ import math
 
 from msgspec.structs import replace
 
-from fleet.container.weak_checks import only_connects
-from fleet.deploy.health import settling_time
-from fleet.endpoints import Place, fallback_routes, record_of
-from fleet.records import EndpointRecord, StateRecord
-from fleet.records._sides import side_of, unit_of
-from fleet.service import Service
-from fleet.service_types import Sub
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import writes
-from fleet.withdrawal import WITHDRAWING
+from argosy_core.rules.container.weak_checks import only_connects
+from argosy_core.rules.deploy.health import settling_time
+from argosy_core.rules.endpoints import Place, fallback_routes, record_of
+from argosy_core.rules.records import EndpointRecord, StateRecord
+from argosy_core.rules.records.sides import side_of, unit_of
+from argosy_core.rules.service import Service
+from argosy_core.rules.service_types import Sub
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import writes
+from argosy_core.rules.withdrawal import WITHDRAWING
 from kernel.actor import Ref, Timer
 from kernel.turns import Turns
 

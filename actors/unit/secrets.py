@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from fleet import unit_identity
-from fleet.records._sides import unit_of
-from fleet.unit_identity import TOKEN_FILE
-from fleet.unitfile.secrets import UNITS_OWN, Secret, resolve
-from fleet.unitfile.spec import UnitSpec
-from fleet.workloads import Credentials
-from kernel.ports import Rng
+from argosy_core.rules import unit_identity
+from argosy_core.rules.records.sides import unit_of
+from argosy_core.rules.unit_identity import TOKEN_FILE
+from argosy_core.rules.unitfile.secrets import UNITS_OWN, Secret, resolve
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.workloads import Credentials
+from kernel.ports.protocols import Rng
 
 
 class UnitSecrets:

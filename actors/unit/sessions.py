@@ -6,13 +6,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from fleet.sessions import Connect
-from fleet.unitfile.spec import UnitSpec
-from fleet.workloads import Ended, Event, Failed, Hello, Session, Started
+from argosy_core.rules.sessions import Connect
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.workloads import Ended, Event, Failed, Hello, Session, Started
 from kernel.actor import Timer
 from kernel.errors import ArgosyError, CodedError
 from kernel.mailbox import Promise
-from kernel.ports import Rng
+from kernel.ports.protocols import Rng
 from kernel.turns import Turns
 
 from .commands import Commands
@@ -28,7 +28,7 @@ ABANDONED_S = 30.0
 WAIT_S_MAX = 10.0
 #: Exit status of a command whose real status is unknown.
 LOST = 255
-#: The steps of sessions begin with this (see ``runners/shim``).
+#: The steps of sessions begin with this (see ``argosy/drivers/shim``).
 PREFIX = "exec."
 
 

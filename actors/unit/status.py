@@ -6,27 +6,27 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from fleet.causes import Cause
-from fleet.container import slow_checks
-from fleet.container._start_checks import routes_at
-from fleet.container.host_names import Naming
-from fleet.container.slow_checks import Slowness
-from fleet.endpoints import fallback_routes
-from fleet.records import EndpointRecord, StateRecord
-from fleet.service import Service
-from fleet.service_types import Exit, Sub
-from fleet.unitfile.spec import UnitSpec
-from fleet.withdrawal import WITHDRAWING, WITHDRAWN
-from kernel.one_line import joined
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.container import slow_checks
+from argosy_core.rules.container.host_names import Naming
+from argosy_core.rules.container.slow_checks import Slowness
+from argosy_core.rules.container.start_checks import routes_at
+from argosy_core.rules.endpoints import fallback_routes
+from argosy_core.rules.records import EndpointRecord, StateRecord
+from argosy_core.rules.service import Service
+from argosy_core.rules.service_types import Exit, Sub
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.withdrawal import WITHDRAWING, WITHDRAWN
+from kernel.util.one_line import joined
 
-from ._database_watch import DatabaseWatch
-from ._trial import TrialWatch
-from ._volume_data import VolumeData
-from ._writes import Writes
 from .context import UnitContext
+from .database_watch import DatabaseWatch
 from .health import Health
 from .messages import Placement
 from .reporter import Reporter
+from .trial import TrialWatch
+from .volume_data import VolumeData
+from .writes import Writes
 
 
 def _has_completed(service: Service) -> bool:

@@ -1,11 +1,11 @@
-"""The timers that a unit's service asks for, one of each kind; see ``fleet/service.py``."""
+"""The timers that a unit's service asks for, one of each kind; see ``argosy_core/rules/service.py``."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable
 
-from fleet.service_types import Arm, Disarm, Extend
+from argosy_core.rules.service_types import Arm, Disarm, Extend
 from kernel.actor import Timer
 from kernel.turns import Turns
 

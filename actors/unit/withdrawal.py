@@ -11,17 +11,17 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from fleet import withdrawal
-from fleet.ingress._holds import finish_of
-from fleet.ingress.floating import FAREWELL_S, FLOATING_UNIT
-from fleet.ingress.front import Front
-from fleet.ingress.pauses import IN_FLIGHT_S
-from fleet.ingress.records import UNIT as INGRESS_UNIT
-from fleet.records import EndpointRecord
-from fleet.unitfile.ingress.route_options import PATIENCE_S_MAX
-from fleet.unitfile.spec import UnitSpec
-from fleet.unitfile.values import WITHDRAW_DELAY_S_MAX
-from kernel._defects import report_if_defect
+from argosy_core.rules import withdrawal
+from argosy_core.rules.ingress.floating import FAREWELL_S, FLOATING_UNIT
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.holds import finish_of
+from argosy_core.rules.ingress.pauses import IN_FLIGHT_S
+from argosy_core.rules.ingress.records import UNIT as INGRESS_UNIT
+from argosy_core.rules.records import EndpointRecord
+from argosy_core.rules.unitfile.directives.values import WITHDRAW_DELAY_S_MAX
+from argosy_core.rules.unitfile.ingress.route_options import PATIENCE_S_MAX
+from argosy_core.rules.unitfile.spec import UnitSpec
+from kernel.defects import report_if_defect
 
 from ..ingress.messages import FLOATING_ADDRESS, INGRESS, AnnounceStop, FinishRequests
 from .context import UnitContext

@@ -7,8 +7,8 @@ from enum import Enum
 
 from msgspec.structs import replace
 
-from fleet.recovery import End, Found, Notes
-from fleet.workloads import Ended, Event, Failed, Handle, Hello, Lost, Runner, Started
+from argosy_core.rules.recovery import End, Found, Notes
+from argosy_core.rules.workloads import Ended, Event, Failed, Handle, Hello, Lost, Runner, Started
 
 
 class Link(Enum):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kernel.errors import BadRequest
-from kernel.ports import Slots
+from kernel.ports.protocols import Slots
 from kernel.turns import Turns
 
 from ..blobs.pieces import Piece, Position

@@ -8,13 +8,13 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
-from fleet.ingress.records import UNIT as INGRESS_UNIT
-from fleet.records import UPDATE_POLICY, DistributionState
-from fleet.records._way_back import WayBack
-from fleet.updates.distribution import Distribution, Selection
-from fleet.updates.policy import Policy
-from fleet.updates.restarts import HOST_SERVICES
-from kernel._defects import report_if_defect
+from argosy_core.rules.ingress.records import UNIT as INGRESS_UNIT
+from argosy_core.rules.records import UPDATE_POLICY, DistributionState
+from argosy_core.rules.records.way_back import WayBack
+from argosy_core.rules.updates.distribution import Distribution, Selection
+from argosy_core.rules.updates.policy import Policy
+from argosy_core.rules.updates.restarts import HOST_SERVICES
+from kernel.defects import report_if_defect
 
 from ..ingress.messages import INGRESS, ReloadProxy
 from ..store_client import StoreClient

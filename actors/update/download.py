@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 
-from fleet.updates.release import Statement
-from kernel.ports import Slots
+from argosy_core.rules.updates.release import Statement
+from kernel.ports.protocols import Slots
 from kernel.turns import Turns
 from transport.router import Router
 

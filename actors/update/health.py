@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.workloads import Probe, Processes
-from kernel._defects import report_if_defect
+from argosy_core.rules.workloads import Probe, Processes
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 from kernel.turns import Turns
 
 from ..replica.messages import ReplicaStatus, Status

@@ -12,14 +12,14 @@ from itertools import product
 import msgspec
 from msgspec.structs import replace as changed
 
-from fleet.records import BY_UPDATER, UPDATES, UpdateStatus, name_in
-from fleet.records.machines import Quarantine
-from fleet.updates import fitness, probes, rounds
-from fleet.updates.policy import extra_probing_s
-from fleet.updates.probes import PROBE_S, WITNESSES_MAX, Examination, MachineProbe, Results
-from fleet.updates.rounds import ROUND, RebootRound
-from fleet.updates.states import Facts
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import BY_UPDATER, UPDATES, UpdateStatus, name_in
+from argosy_core.rules.records.machines import Quarantine
+from argosy_core.rules.updates import fitness, probes, rounds
+from argosy_core.rules.updates.policy import extra_probing_s
+from argosy_core.rules.updates.probes import PROBE_S, WITNESSES_MAX, Examination, MachineProbe, Results
+from argosy_core.rules.updates.rounds import ROUND, RebootRound
+from argosy_core.rules.updates.states import Facts
+from kernel.defects import report_if_defect
 from transport.router import Router
 
 from ..local.store import StoreAccess

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.unitfile import needed_secrets, secrets
-from fleet.unitfile.draft import MachineSpecifiers
-from kernel._defects import report_if_defect
+from argosy_core.rules.unitfile import needed_secrets, secrets
+from argosy_core.rules.unitfile.draft import MachineSpecifiers
+from kernel.defects import report_if_defect
 from kernel.system import System
 from kernel.turns import Turns
 

@@ -7,8 +7,7 @@ import json
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 
-from brain.store import Item
-from fleet.records import (
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     ORDERS,
@@ -30,16 +29,17 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.records.updates import State
-from fleet.storage.cluster import CLUSTER, StorageCluster
-from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS
-from fleet.storage.judgement import reboot_blocker
-from fleet.storage.status import STATUS, StorageStatus
-from fleet.troubles.units import Copy, of_state
-from fleet.unitfile import parser
-from fleet.updates import policy as update_policy
-from fleet.updates.fitness import UNITS_MAX
-from fleet.updates.policy import Policy
+from argosy_core.rules.records.updates import State
+from argosy_core.rules.storage.cluster import CLUSTER, StorageCluster
+from argosy_core.rules.storage.daemons import ROLE_KEY, STORAGE_UNITS
+from argosy_core.rules.storage.judgement import reboot_blocker
+from argosy_core.rules.storage.status import STATUS, StorageStatus
+from argosy_core.rules.troubles.applications.units import Copy, of_state
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.updates import policy as update_policy
+from argosy_core.rules.updates.fitness import UNITS_MAX
+from argosy_core.rules.updates.policy import Policy
+from argosy_core.store.store import Item
 
 from ..machine import Identity
 from ..store_client import Mirror

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fleet.deploy.stops import finish_times
-from fleet.records import ALIVE, BY_UPDATER, Drain, Turn
-from fleet.records.clearances import Clearance, DrainRequest
-from fleet.records.machines import DrainImages
-from fleet.scheduling.movable_volumes import SETTLE_S
-from fleet.updates.requests import next_request
-from fleet.updates.states import Decision, Facts, Step
-from fleet.withdrawal import CONFIRM_S_MAX
+from argosy_core.rules.deploy.stops import finish_times
+from argosy_core.rules.records import ALIVE, BY_UPDATER, Drain, Turn
+from argosy_core.rules.records.clearances import Clearance, DrainRequest
+from argosy_core.rules.records.machines import DrainImages
+from argosy_core.rules.scheduling.movable_volumes import SETTLE_S
+from argosy_core.rules.updates.requests import next_request
+from argosy_core.rules.updates.states import Decision, Facts, Step
+from argosy_core.rules.withdrawal import CONFIRM_S_MAX
 
 from ..store_client import StoreClient
 from .mirror import UpdateMirror

@@ -7,10 +7,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from brain import commands, locks
-from brain.commands import Compare
-from fleet.records import LOCKS, ORDERS, key_of
-from fleet.updates.states import Facts
+from argosy_core.rules.records import LOCKS, ORDERS, key_of
+from argosy_core.rules.updates.states import Facts
+from argosy_core.store import commands, locks
+from argosy_core.store.commands import Compare
 
 from ..lock_manager import Acquire, Claim, ClaimsOf, Release, SetPhase
 from ..machine import Identity

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
-from fleet.updates.states import Facts
-from kernel.boot_record import BootRecord, Rollback
-from kernel.ports import Slots
+from argosy_core.rules.updates.states import Facts
+from kernel.ports.boot_record import BootRecord, Rollback
+from kernel.ports.protocols import Slots
 
 from ..machine import Identity
 from ..store_client import StoreClient

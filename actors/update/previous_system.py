@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from brain.store import prefix_end
-from fleet.records import UNITS, UnitRecord, name_in
-from fleet.storage.cluster import CLUSTER, StorageCluster
-from fleet.updates import rollbacks
-from fleet.updates._newer_settings import LISTED_MAX, newer_settings_of, service_of
-from fleet.version import NAMED_MAX, VERSION, is_older
-from kernel.ports import Slots
+from argosy_core.rules.records import UNITS, UnitRecord, name_in
+from argosy_core.rules.storage.cluster import CLUSTER, StorageCluster
+from argosy_core.rules.updates import rollbacks
+from argosy_core.rules.updates.newer_settings import LISTED_MAX, newer_settings_of, service_of
+from argosy_core.rules.version import NAMED_MAX, VERSION, is_older
+from argosy_core.store.store import prefix_end
+from kernel.ports.protocols import Slots
 
 from ..local.store import StoreAccess
 from ..operator.verbs.release import PreviousSystem

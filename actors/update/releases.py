@@ -7,12 +7,12 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from brain import locks
-from brain.store import Item
-from fleet.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, ReleaseRollout, key_of
-from fleet.updates import release
-from fleet.updates.release import ReleaseError, Statement, Trust
-from kernel.boot_record import BadImage
+from argosy_core.rules.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, ReleaseRollout, key_of
+from argosy_core.rules.updates import release
+from argosy_core.rules.updates.release import ReleaseError, Statement, Trust
+from argosy_core.store import locks
+from argosy_core.store.store import Item
+from kernel.ports.boot_record import BadImage
 
 logger = logging.getLogger("argosy.updater")
 

@@ -8,16 +8,16 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from fleet.records import Turn
-from fleet.records._way_back import WayBack
-from fleet.records.machines import Quarantine
-from fleet.updates import quarantines, restarts, versions
-from fleet.updates.distribution import Selection, is_disruptive
-from fleet.updates.fitness import fitness, regression
-from fleet.updates.policy import extra_probing_s
-from fleet.updates.rounds import INSTALL_S, RETURN_S, TESTED_MAX
-from fleet.updates.states import Facts
-from fleet.updates.turns import TurnFacts
+from argosy_core.rules.records import Turn
+from argosy_core.rules.records.machines import Quarantine
+from argosy_core.rules.records.way_back import WayBack
+from argosy_core.rules.updates import quarantines, restarts, versions
+from argosy_core.rules.updates.distribution import Selection, is_disruptive
+from argosy_core.rules.updates.fitness import fitness, regression
+from argosy_core.rules.updates.policy import extra_probing_s
+from argosy_core.rules.updates.rounds import INSTALL_S, RETURN_S, TESTED_MAX
+from argosy_core.rules.updates.states import Facts
+from argosy_core.rules.updates.turns import TurnFacts
 
 from ..replica.messages import ReplicaError
 from ..store_client import StoreClient

@@ -1,6 +1,6 @@
 """The updater: installs this machine's next version, or takes its turn to reboot, while its units run elsewhere.
 
-``fleet/updates/states.py`` decides what to do from facts.  This actor collects them, takes one step of an
+``argosy_core/rules/updates/states.py`` decides what to do from facts.  This actor collects them, takes one step of an
 update at a time, and publishes its state.  Everything that it needs after a restart is in the boot
 record, in the store (orders, reboot lock), or checked again.
 """
@@ -15,20 +15,20 @@ from functools import partial
 
 from msgspec.structs import replace as changed
 
-from brain import commands
-from fleet.records import ORDERS, UPDATES, Orders, UpdateResult, UpdateStatus, key_of
-from fleet.records.machines import Quarantine
-from fleet.records.updates import State
-from fleet.storage.daemons import ROLE_KEY
-from fleet.updates import probes, states, turns, waves
-from fleet.updates.policy import extra_probing_s
-from fleet.updates.release import Statement
-from fleet.updates.rounds import INSTALL_S, RETURN_S, VERDICT_S
-from fleet.updates.states import Decision, Facts, Step
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import ORDERS, UPDATES, Orders, UpdateResult, UpdateStatus, key_of
+from argosy_core.rules.records.machines import Quarantine
+from argosy_core.rules.records.updates import State
+from argosy_core.rules.storage.daemons import ROLE_KEY
+from argosy_core.rules.updates import probes, states, turns, waves
+from argosy_core.rules.updates.policy import extra_probing_s
+from argosy_core.rules.updates.release import Statement
+from argosy_core.rules.updates.rounds import INSTALL_S, RETURN_S, VERDICT_S
+from argosy_core.rules.updates.states import Decision, Facts, Step
+from argosy_core.store import commands
 from kernel.actor import Ref, handles
-from kernel.boot_record import LEFT, BootRecord
+from kernel.defects import report_if_defect
 from kernel.errors import Failed
+from kernel.ports.boot_record import LEFT, BootRecord
 from metrics.sample import Sample
 from transport.router import Router
 
@@ -39,7 +39,6 @@ from ..ports import Ports
 from ..replica.messages import ReplicaError
 from ..storage.ceph_version import installed_ceph, probes_after_commit, probes_of_trial
 from ..store_client import StoreClient
-from ._recovery import Recovery
 from .chunks import in_slots
 from .distribution import DistributionWatch
 from .download import Download
@@ -50,6 +49,7 @@ from .mirror import UpdateMirror, updates_of
 from .own_drain import OwnDrain
 from .own_lock import BY, OwnLock
 from .own_rollback import OwnRollback
+from .recovery import Recovery
 from .releases import Releases, Target
 from .turn import OwnTurn
 

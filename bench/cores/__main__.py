@@ -16,12 +16,12 @@ from pathlib import Path
 
 import msgspec
 
-from fleet.cluster.limits import APPS_MAX
-from runners.machine import garbage_collector
+from argosy.drivers.machine import garbage_collector
+from argosy_core.rules.cluster.limits import APPS_MAX
 
 from .. import defects
-from ..hollow_apps import Size
-from ..sampling import Sampler
+from ..fleets.hollow_apps import Size
+from ..fleets.sampling import Sampler
 from . import calibration
 from .charges import Charges
 from .day import day

@@ -18,10 +18,10 @@ from pathlib import Path
 import msgspec
 import uvloop
 
-from fleet.network import translation
-from fleet.network.names_table import Instance, Service
-from runners.machine.clock import RealRng
-from runners.storage.disk import RealDisk
+from argosy.drivers.machine.clock import RealRng
+from argosy.drivers.storage.disk import RealDisk
+from argosy_core.rules.network import translation
+from argosy_core.rules.network.names_table import Instance, Service
 from transport import ca, tls
 from transport.handshake import MACHINE
 from transport.router import CONTROL

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from functools import partial
 
-from ..hollow_apps import Size
+from ..fleets.hollow_apps import Size
 from .hosts import Host
 from .scenarios import Figures, Steps
 from .sited_fleet import SitedFleet

@@ -6,13 +6,13 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from fleet.network.port import Done
-from fleet.notify.port import Message, Outcome
-from kernel.ports import Disk, DiskError, Operations
-from runners.machine.threads import report
-from runners.storage.event_archive import SqliteArchive
+from argosy.drivers.machine.threads import report
+from argosy.drivers.storage.event_archive import SqliteArchive
+from argosy_core.rules.network.port import Done
+from argosy_core.rules.notify.port import Message, Outcome
+from kernel.ports.protocols import Disk, DiskError, Operations
 
-from ..hollow_ports import HollowNetwork
+from ..fleets.hollow_ports import HollowNetwork
 from .charges import Charges, Cost
 from .timeline import Loop, Thread
 

@@ -9,18 +9,18 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from actors.host_actors import founding_snapshot
 from actors.operator.command import Command
-from brain import commands, snapshot
-from fleet.apps.records import APPS, AppRecord
-from fleet.network.attachments import Attachment
-from fleet.records import AGENTS, ALIVE, AgentRecord, key_of
+from argosy.host.host_actors import founding_snapshot
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.network.attachments import Attachment
+from argosy_core.rules.records import AGENTS, ALIVE, AgentRecord, key_of
+from argosy_core.store import commands, snapshot
 from kernel.actor import AskTimeout
 from kernel.errors import ArgosyError
 from kernel.future import Future
 
-from ..hollow_apps import EDGE, FIRST_INGRESS, Application, deploy_arguments
-from ..roster import Roster
+from ..fleets.hollow_apps import EDGE, FIRST_INGRESS, Application, deploy_arguments
+from ..fleets.roster import Roster
 from .charges import Charges
 from .hosts import AgentHost, Host, Ledger, Surroundings, VoterHost
 from .timeline import Loop, Processor, Timeline, TimelineWorld

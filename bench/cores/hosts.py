@@ -8,23 +8,23 @@ from pathlib import Path
 from typing import Self
 from unittest.mock import patch
 
-from actors import host_actors
-from actors.host_actors import Environment, HostActors, boot, boot_agent
 from actors.machine import Identity
 from actors.ports import Ports
 from actors.replica.state import Replica
-from actors.stand_in.stand_in import TICK_S, StandIn
-from fleet.ingress.records import UNIT
+from argosy.host import host_actors
+from argosy.host.host_actors import Environment, HostActors, boot, boot_agent
+from argosy.host.stand_in.stand_in import TICK_S, StandIn
+from argosy_core.rules.ingress.records import UNIT
 from kernel.sim import SimMachine, World
-from runners.sim.ledger import ProcessLedger
-from runners.sim.network import SimBridge, simulated_peer
-from runners.sim.processes import Workloads
-from runners.sim.volumes import SimVolumes
+from tests.sim.ports.ledger import ProcessLedger
+from tests.sim.ports.network import SimBridge, simulated_peer
+from tests.sim.ports.processes import Workloads
+from tests.sim.ports.volumes import SimVolumes
 from transport.router import agent_sender
 from transport.tls import PrivateFile
 
-from ..bare_units import BareMachine
-from ..hollow_ports import HollowContainers, HollowMeter, HollowNames, HollowProcesses, HollowProxy
+from ..fleets.bare_units import BareMachine
+from ..fleets.hollow_ports import HollowContainers, HollowMeter, HollowNames, HollowProcesses, HollowProxy
 from .charges import Charges
 from .devices import ChargedArchive, ChargedDisk, ChargedNetwork, Outbox
 from .light import LightAgent, LightBareMachine, LightMachine

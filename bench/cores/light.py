@@ -2,8 +2,8 @@
 
 With Compose applications, a light agent has all production actors, but discards the member records of other machines
 once it has received them. Its rules and names therefore cover only its own containers. With plain units, it has no
-supervisors (:mod:`bench.bare_units`). Both kinds sleep through periodic checks that would find nothing to do. The
-voters cannot tell a light agent from a full one.
+supervisors (:mod:`bench.fleets.bare_units`). Both kinds sleep through periodic checks that would find nothing to do.
+The voters cannot tell a light agent from a full one.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from typing import Any
 from actors.agent.agent import PROBE_S, Agent
 from actors.machine import Machine
 from actors.replica.messages import Range
-from brain.store import Event, Item
-from fleet.cluster.leases import KEEP_ALIVE_S
-from fleet.network.records import MEMBERS
+from argosy_core.rules.cluster.leases import KEEP_ALIVE_S
+from argosy_core.rules.network.records import MEMBERS
+from argosy_core.store.store import Event, Item
 from kernel.actor import Timer, handles
 
-from ..bare_units import BareMachine
+from ..fleets.bare_units import BareMachine
 
 
 class LightAgent(Agent):

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 from functools import partial
 
-from kernel.ports import Net
+from kernel.ports.protocols import Net
 from transport.tcp import SILENT_S
 
 from .charges import Charges

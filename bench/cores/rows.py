@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from tests.previous import version_of
 
 from ..compose import Result
-from ..compose_fleet import STARTING_MAX
-from ..hollow_apps import Size
-from ..hollow_rows import NOT_REACHED
+from ..fleets.compose_fleet import STARTING_MAX
+from ..fleets.hollow_apps import Size
+from ..fleets.hollow_rows import NOT_REACHED
 from ..lab import Lab
 from ..sources import uncompiled_sources
 from ..table import Row

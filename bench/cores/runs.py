@@ -10,7 +10,7 @@ import msgspec
 
 from tests.previous import python_for
 
-from ..hollow_apps import Size
+from ..fleets.hollow_apps import Size
 from ..lab import Lab
 from ..programs import ROOT, bound, environment
 from .charges import Charges

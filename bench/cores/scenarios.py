@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from ..hollow_apps import BACKEND, EDGE, FRONTEND, Application, Size
+from ..fleets.hollow_apps import BACKEND, EDGE, FRONTEND, Application, Size
 from .fleet import Fleet
 from .hosts import Host
 

@@ -9,16 +9,16 @@ from functools import partial
 import msgspec
 
 from actors.operator.verbs.file import PIN_SECRET
-from cli.apps.folder import units_of
-from cli.files.parts import with_lines
-from fleet.apps.project import scoped
-from fleet.cluster.sites import SITE_LABEL
-from fleet.compose.source import Source
-from fleet.compose.translation import translate
-from fleet.unitfile.files import SECRET_VERSION_KEY
+from argosy.cli.apps.projects.folder import units_of
+from argosy.cli.files.parts import with_lines
+from argosy_core.rules.apps.project import scoped
+from argosy_core.rules.cluster.sites import SITE_LABEL
+from argosy_core.rules.compose.source import Source
+from argosy_core.rules.compose.translation import translate
+from argosy_core.rules.unitfile.directives.files import SECRET_VERSION_KEY
 from metrics.exporter import Exporter
 
-from ..hollow_apps import BACKEND, Application, compose_file
+from ..fleets.hollow_apps import BACKEND, Application, compose_file
 from .fleet import Fleet
 from .hosts import AgentHost, Host, VoterHost
 

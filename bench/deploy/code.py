@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 from tests import docker_compose
 from tests.real.cluster import argosy_command
 from tests.real.network import clients, images

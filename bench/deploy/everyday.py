@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 from tests import docker_compose
 from tests.real.apps.project import Project
 from tests.real.network import images

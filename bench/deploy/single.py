@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException
 from typing import Any
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 from tests.real.network import clients, images
 
 from ..lab import Lab, median

@@ -17,12 +17,12 @@ from typing import Any
 
 import pytest
 
-from fleet.images.port import LocalImage
+from argosy_core.rules.images.port import LocalImage
 from kernel.sim import Faults, World
-from runners.sim import processes
 from tests.sim.apps.test_depends_on import Composed
 from tests.sim.apps.test_reaching import IMAGE, Cluster, add_bridges
 from tests.sim.images.yard import Yard
+from tests.sim.ports import processes
 from tests.sim.shell import _connected
 
 #: Virtual seconds between two commands.

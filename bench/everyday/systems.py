@@ -15,8 +15,8 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import ClassVar, NamedTuple
 
-from cli.demo.lab.machine import Machine
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.network import in_network
 from tests import docker_compose
 from tests.previous import is_earlier, python_for, version_of
 from tests.real.cluster import argosy_command

@@ -19,16 +19,16 @@ from pathlib import Path
 
 import msgspec
 
-from brain import snapshot
-from fleet.cluster.limits import APPS_MAX
-from fleet.figures.board import interval_s
-from runners.machine import garbage_collector
+from argosy.drivers.machine import garbage_collector
+from argosy_core.rules.cluster.limits import APPS_MAX
+from argosy_core.rules.figures.board import interval_s
+from argosy_core.store import snapshot
 
 from .. import defects
 from ..cores.fleet import peak_gib
 from ..cores.timeline import Timeline
-from ..hollow_apps import Size
-from ..sampling import Sampler
+from ..fleets.hollow_apps import Size
+from ..fleets.sampling import Sampler
 from .machines import SUBNET_CONTAINERS, TWO_SUBNETS_MACHINES
 from .records import Generator
 from .voter import Voter

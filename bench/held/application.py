@@ -9,19 +9,19 @@ from functools import cache
 import msgspec
 
 from actors.operator.arguments import UnitFile
-from cli.apps.folder import Units, units_of
-from cli.files.parts import with_lines
-from fleet.apps.parts import contents_of
-from fleet.apps.project import scoped
-from fleet.apps.records import Contents
-from fleet.compose.source import Source
-from fleet.compose.translation import translate
-from fleet.images import names
-from fleet.unitfile import dialect, parser
-from fleet.unitfile.files import SECRET_VERSION_KEY
-from fleet.unitfile.names import parse
+from argosy.cli.apps.projects.folder import Units, units_of
+from argosy.cli.files.parts import with_lines
+from argosy_core.rules.apps.parts import contents_of
+from argosy_core.rules.apps.project import scoped
+from argosy_core.rules.apps.records import Contents
+from argosy_core.rules.compose.source import Source
+from argosy_core.rules.compose.translation import translate
+from argosy_core.rules.images import names
+from argosy_core.rules.unitfile import dialect, parser
+from argosy_core.rules.unitfile.directives.files import SECRET_VERSION_KEY
+from argosy_core.rules.unitfile.names import parse
 
-from ..hollow_apps import BACKEND, FRONTEND, route_of
+from ..fleets.hollow_apps import BACKEND, FRONTEND, route_of
 
 PASSWORD = b"the password of a generated application"
 BACKEND_IMAGE = "registry.test/db:1"

@@ -7,13 +7,11 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from fleet.container import host_names
-from fleet.ingress.records import UNIT
-from fleet.network.attachments import READY
-from fleet.network.ranges import MTU_MAX, subnets_of
-from fleet.network.records import (
+from argosy_core.rules.container import host_names
+from argosy_core.rules.ingress.records import UNIT
+from argosy_core.rules.network.attachments import READY
+from argosy_core.rules.network.ranges import MTU_MAX, subnets_of
+from argosy_core.rules.network.records import (
     MACHINE_SUBNETS_MAX,
     MEMBERS,
     PEERS,
@@ -23,7 +21,7 @@ from fleet.network.records import (
     NetworkConfig,
     SubnetRecord,
 )
-from fleet.records import (
+from argosy_core.rules.records import (
     AGENTS,
     ALIVE,
     MACHINES,
@@ -36,10 +34,12 @@ from fleet.records import (
     StateRecord,
     key_of,
 )
-from fleet.version import VERSION
-from runners.sim.network import simulated_peer
+from argosy_core.rules.version import VERSION
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from tests.sim.ports.network import simulated_peer
 
-from ..hollow_apps import EDGE, FRONTEND, route_of
+from ..fleets.hollow_apps import EDGE, FRONTEND, route_of
 
 #: The default range for containers has only 8,192 subnets, so this one is twice as wide.
 NETWORK = NetworkConfig(Mode.WIREGUARD, "10.64.0.0/10", "10.160.0.0/16")

@@ -17,19 +17,19 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import IO
 
-from fleet.ingress.address import Address
-from fleet.ingress.proxy import Layout, ProxyError, Server, Wanted, short_digest
-from fleet.ingress.records import UNIT
-from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file
-from fleet.unitfile.execution import SEARCH_PATH
-from fleet.unitfile.parser import load
-from runners.ingress import requirements
-from runners.ingress.control import Control
-from runners.ingress.driver import Driver
-from runners.ingress.files import Files
-from runners.units.credentials import Credentials
+from argosy.drivers.ingress import requirements
+from argosy.drivers.ingress.control import Control
+from argosy.drivers.ingress.driver import Driver
+from argosy.drivers.ingress.files import Files
+from argosy.drivers.units.credentials import Credentials
+from argosy_core.rules.ingress.address import Address
+from argosy_core.rules.ingress.haproxy.unit import DIRECTORY_VARIABLE, unit_file
+from argosy_core.rules.ingress.proxy import Layout, ProxyError, Server, Wanted, short_digest
+from argosy_core.rules.ingress.records import UNIT
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
+from argosy_core.rules.unitfile.parser import load
 
-from ..hollow_apps import route_of
+from ..fleets.hollow_apps import route_of
 from ..ports import free_ports
 from ..waiting import until
 

@@ -1,6 +1,6 @@
 """Generates the store of a running fleet, with the production encoders and the store's own commands.
 
-``tests/test_bench_held.py`` compares the records with those of a simulated start.
+``tests/bench/test_held.py`` compares the records with those of a simulated start.
 """
 
 from __future__ import annotations
@@ -15,20 +15,16 @@ from msgspec.structs import replace
 
 from actors.agent.server import LEASE_MS_LONGEST
 from actors.stored_units import dumped, new_record
-from brain import commands, packing, restore
-from brain.commands import Command, Operation
-from brain.keyspace import COMPACT, FORMAT
-from brain.store import Store, StoreError
-from fleet.apps.records import APPS, AppRecord, Change, Part, Release, release_key
-from fleet.cluster.keyring import KEY_BYTES, Keyring
-from fleet.files.records import SECRET_VERSIONS, SecretOffer
-from fleet.images.holders import HOLDERS, HOLDERS_MAX, ImageHolders
-from fleet.images.records import IMAGES, TAGS, ImageRecord, TagRecord
-from fleet.ingress import records as ingress
-from fleet.ingress.unit import unit_file
-from fleet.network import services
-from fleet.network.records import CONFIG, FURTHER_ALLOWED
-from fleet.records import (
+from argosy_core.rules.apps.records import APPS, AppRecord, Change, Part, Release, release_key
+from argosy_core.rules.cluster.keyring import KEY_BYTES, Keyring
+from argosy_core.rules.files.records import SECRET_VERSIONS, SecretOffer
+from argosy_core.rules.images.holders import HOLDERS, HOLDERS_MAX, ImageHolders
+from argosy_core.rules.images.records import IMAGES, TAGS, ImageRecord, TagRecord
+from argosy_core.rules.ingress import records as ingress
+from argosy_core.rules.ingress.haproxy.unit import unit_file
+from argosy_core.rules.network import services
+from argosy_core.rules.network.records import CONFIG, FURTHER_ALLOWED
+from argosy_core.rules.records import (
     CURRENT_KEY,
     NONCE_BYTES,
     PLACES,
@@ -40,11 +36,15 @@ from fleet.records import (
     UnitRecord,
     key_of,
 )
-from fleet.unitfile.ingress.routes import Tls
-from fleet.unitfile.secrets import version_of
-from runners.sim.network import simulated_peer
+from argosy_core.rules.unitfile.ingress.routes import Tls
+from argosy_core.rules.unitfile.secrets import version_of
+from argosy_core.store import commands, packing, restore
+from argosy_core.store.commands import Command, Operation
+from argosy_core.store.keyspace import COMPACT, FORMAT
+from argosy_core.store.store import Store, StoreError
+from tests.sim.ports.network import simulated_peer
 
-from ..hollow_apps import BACKEND, EDGE, FIRST_INGRESS, FRONTEND, Size, route_of
+from ..fleets.hollow_apps import BACKEND, EDGE, FIRST_INGRESS, FRONTEND, Size, route_of
 from .application import BACKEND_IMAGE, PASSWORD, digest_of, image_of, release_of, secret_of, tag_of
 from .machines import NETWORK, STARTED_AT, SUBNET_CONTAINERS, Machine
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.previous import python_for
 
-from ..hollow_apps import Size
+from ..fleets.hollow_apps import Size
 from ..lab import FULL, Lab
 from ..programs import ROOT, bound, environment
 from ..sources import uncompiled_sources

@@ -15,24 +15,24 @@ from actors.figures.collector import COLLECTOR, REPORT
 from actors.operator.command import Command
 from actors.operator.verbs.deploy import FETCH_HERE
 from actors.operator.verbs.image import STOCK_HERE, Stock
-from actors.operator.verbs.trouble import CLOCK_HERE
+from actors.operator.verbs.monitoring.trouble import CLOCK_HERE
 from actors.replica.messages import KeepAlive
 from actors.store_client import StoreClient
-from brain import commands
-from brain.store import Item, prefix_end
-from fleet.figures.board import Report, encode_units, interval_s
-from fleet.figures.memory import MemoryGauge
-from fleet.figures.port import Measurement
-from fleet.records import PLACES, PlaceRecord, key_of, names_in
+from argosy.drivers.images.layers import LayerFiles
+from argosy.drivers.machine.threads import report
+from argosy_core.rules.figures.board import Report, encode_units, interval_s
+from argosy_core.rules.figures.memory import MemoryGauge
+from argosy_core.rules.figures.port import Measurement
+from argosy_core.rules.records import PLACES, PlaceRecord, key_of, names_in
+from argosy_core.store import commands
+from argosy_core.store.store import Item, prefix_end
 from kernel.actor import Ref, handles
 from kernel.errors import Failed
-from kernel.ports import Clock
-from runners.images.layers import LayerFiles
-from runners.machine.threads import report
+from kernel.ports.protocols import Clock
 from tests.sim.images.yard import SimEngine
 
 from ..cores.timeline import Loop
-from ..hollow_ports import HollowMeter
+from ..fleets.hollow_ports import HollowMeter
 from .machines import Machine
 
 #: Seconds between two renewals of all leases, and between two batches of usage reports.

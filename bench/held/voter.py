@@ -13,17 +13,17 @@ from unittest.mock import patch
 import msgspec
 
 from actors.agent.messages import CountWatches, WatchCounts
-from actors.host_actors import HostActors
 from actors.operator.command import Command
-from actors.operator.verbs.app import AppStatus
+from actors.operator.verbs.apps.app import AppStatus
 from actors.operator.verbs.file import PIN_SECRET
-from actors.operator.verbs.trouble import DOCTOR, LIST_HERE
+from actors.operator.verbs.monitoring.trouble import DOCTOR, LIST_HERE
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.apps.records import APPS, AppRecord
-from fleet.records import ALIVE, key_of
-from fleet.troubles.report import Report
-from fleet.troubles.trouble import Troubles
+from argosy.host.host_actors import HostActors
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.rules.troubles.report import Report
+from argosy_core.rules.troubles.trouble import Troubles
+from argosy_core.store import commands
 from kernel.actor import Ref
 from transport.router import CONTROL, Router
 from transport.tls import PrivateFile
@@ -31,7 +31,7 @@ from transport.tls import PrivateFile
 from ..cores.charges import Charges
 from ..cores.hosts import Ledger, Surroundings, VoterHost
 from ..cores.timeline import Loop, Processor, Timeline, TimelineWorld
-from ..hollow_apps import Size
+from ..fleets.hollow_apps import Size
 from .application import PASSWORD, deploy_arguments, secret_of
 from .records import KEYRING, blobs_of, machines_of, pushed_image
 from .stand_ins import Agents, Images

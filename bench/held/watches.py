@@ -17,22 +17,22 @@ from actors.agent.messages import (
     StreamAnswer,
     WantedWatch,
 )
-from brain.store import Store, prefix_end
-from fleet.cluster.geography import GEOGRAPHY
-from fleet.cluster.stalls import STALLS
-from fleet.ingress import records as ingress
-from fleet.ingress.certificates import ACCOUNT, CERTIFICATES
-from fleet.ingress.floating import FLOATING
-from fleet.ingress.front import FRONT
-from fleet.ingress.pauses import PAUSES
-from fleet.network.records import CONFIG, MEMBERS, SUBNETS
-from fleet.network.services import ALIASES, SERVICES
-from fleet.records import ALIVE, ENDPOINTS, LOCKS, MACHINES, PLACES, key_of, names_in
-from fleet.steering.records import STEERING
+from argosy_core.rules.cluster.geography import GEOGRAPHY
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.ingress import records as ingress
+from argosy_core.rules.ingress.certificates.records import ACCOUNT, CERTIFICATES
+from argosy_core.rules.ingress.floating import FLOATING
+from argosy_core.rules.ingress.front import FRONT
+from argosy_core.rules.ingress.pauses import PAUSES
+from argosy_core.rules.network.records import CONFIG, MEMBERS, SUBNETS
+from argosy_core.rules.network.services import ALIASES, SERVICES
+from argosy_core.rules.records import ALIVE, ENDPOINTS, LOCKS, MACHINES, PLACES, key_of, names_in
+from argosy_core.rules.steering.records import STEERING
+from argosy_core.store.store import Store, prefix_end
 from kernel.actor import Actor, Ref
 from transport.router import FromAgent
 
-from ..hollow_apps import BACKEND, FRONTEND
+from ..fleets.hollow_apps import BACKEND, FRONTEND
 from .machines import Machine
 
 _REBOOT_LOCK = b"/coreos.com/updateengine/rebootlock/"
@@ -43,7 +43,7 @@ _ANSWER_S = 2 * STREAM_WAIT_S
 
 
 def ranges_of(machine: Machine, store: Store) -> list[KeyRange]:
-    """Return what an agent watches. ``tests/test_bench_held.py`` compares that with simulated agents."""
+    """Return what an agent watches. ``tests/bench/test_held.py`` compares that with simulated agents."""
     places = key_of(PLACES, machine.id, "")
     prefixes = [places, key_of(MACHINES, machine.id), LOCKS, _REBOOT_LOCK, CONFIG, GEOGRAPHY, SUBNETS]
     keys = []

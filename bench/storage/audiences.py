@@ -13,7 +13,7 @@ from http.client import HTTPException
 from itertools import count
 from urllib.parse import urlencode
 
-from cli.demo.wordpress.blog import Blog, Post
+from argosy.cli.demo.wordpress.blog import Blog, Post
 
 #: Seconds between an answer and the same visitor's next request.
 _THINK_S = 0.5

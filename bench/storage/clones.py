@@ -12,10 +12,10 @@ from contextlib import suppress
 from http.client import HTTPException
 from statistics import median
 
-from cli.demo.stage import STEP_S
-from cli.demo.wordpress.blog import Blog
-from cli.demo.wordpress.readers import Readers
-from cli.demo.wordpress.steps import APP, Steps
+from argosy.cli.demo.stage import STEP_S
+from argosy.cli.demo.wordpress.blog import Blog
+from argosy.cli.demo.wordpress.readers import Readers
+from argosy.cli.demo.wordpress.steps import APP, Steps
 
 from ..blog import running
 from ..lab import QUICK, Lab

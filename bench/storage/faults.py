@@ -9,8 +9,8 @@ from collections import Counter
 from contextlib import AbstractContextManager
 from typing import NamedTuple
 
-from cli.demo.lab.network import LabError
-from fleet.cluster.leases import LEASE_S
+from argosy.cli.demo.lab.network import LabError
+from argosy_core.rules.cluster.leases import LEASE_S
 
 from ..lab import Lab
 from ..table import Row

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.machine import Machine
 from tests.real.network.site import Site
 
 from .writers import PROGRESS_S

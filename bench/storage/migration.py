@@ -16,8 +16,8 @@ from urllib.parse import urlencode
 
 from urllib3 import encode_multipart_formdata
 
-from cli.demo.lab.network import in_network
-from fleet.ingress.maintenance_page import DEFAULT_HTML
+from argosy.cli.demo.lab.network import in_network
+from argosy_core.rules.ingress.maintenance_page import DEFAULT_HTML
 from tests.real.apps.project import Project
 from tests.real.network.site import Site
 from tests.real.storage.site import load_images

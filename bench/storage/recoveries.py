@@ -7,7 +7,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from fleet.rebuild.records import CONFIRMATION
+from argosy_core.rules.rebuild.records import CONFIRMATION
 from tests.real.recovery.guestbook import Guestbook, servers
 from tests.real.storage.site import missing
 

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.distant_repository import grow, serving
+from tests.outside.distant_repository import grow, serving
 from tests.real.backups import distant
 from tests.real.cluster import argosy_command, environment
 from tests.real.hosts import Hosts

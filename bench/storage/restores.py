@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from runners.volumes.listing import WRITE_S
+from argosy.drivers.volumes.listing import WRITE_S
 from tests.real.network import images
 from tests.real.network.machine import Machine
 from tests.real.network.site import Site

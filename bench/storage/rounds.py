@@ -10,14 +10,14 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from actors.operator.verbs import ingress as ingress_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import release as release_verbs
 from actors.operator.verbs import unit as unit_verbs
-from cli.demo.lab.cluster import FLOATING_ADDRESS, NAMES, Cluster
-from cli.demo.lab.machine import child_of
-from cli.demo.stage import STEP_S
-from cli.demo.wordpress.blog import Blog
+from actors.operator.verbs.traffic import ingress as ingress_verbs
+from argosy.cli.demo.lab.cluster import FLOATING_ADDRESS, NAMES, Cluster
+from argosy.cli.demo.lab.machine import child_of
+from argosy.cli.demo.stage import STEP_S
+from argosy.cli.demo.wordpress.blog import Blog
 from tests.real.apps import stock_images
 
 from ..blog import Demo, run, running

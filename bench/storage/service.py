@@ -17,11 +17,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from fleet.storage.cluster import Member
-from kernel.replicated import Stored
-from runners.ceph.clients.volumes import CephVolumes
-from runners.ceph.servers import housekeeping
-from runners.ceph.servers.files import MemberFiles
+from argosy.drivers.ceph.clients.volumes import CephVolumes
+from argosy.drivers.ceph.servers import housekeeping
+from argosy.drivers.ceph.servers.files import MemberFiles
+from argosy_core.rules.storage.cluster import Member
+from kernel.ports.replicated import Stored
 from tests.real.mounts.databases import POSTGRES, postgres
 from tests.real.standalone_ceph import install
 from tests.real.storage import lab as ceph

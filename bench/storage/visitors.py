@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import partial
 from http.client import HTTPException
 
-from cli.demo.stage import STEP_S
-from cli.demo.wordpress.steps import SERVICES, WEB_SERVERS, Steps
+from argosy.cli.demo.stage import STEP_S
+from argosy.cli.demo.wordpress.steps import SERVICES, WEB_SERVERS, Steps
 
 from ..blog import running
 from ..lab import FULL, Lab, median

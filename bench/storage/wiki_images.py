@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from fnmatch import fnmatch
 from pathlib import PurePosixPath
 
-from cli.demo import base_images
+from argosy.cli.demo import base_images
 from tests.real.network.current_engine import unpacked
 from tests.real.network.registries import registry_on
 from tests.real.network.site import Site

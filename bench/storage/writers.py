@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Self
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 from tests.real.network.machine import Machine
 from tests.real.network.site import Site
 

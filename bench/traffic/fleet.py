@@ -12,7 +12,7 @@ from pathlib import Path
 
 from transport.errors import RemoteError
 
-from .. import hollow_fleet
+from ..fleets import hollow_fleet
 from ..lab import Lab
 from ..table import Row
 from ..waiting import until

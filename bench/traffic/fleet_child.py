@@ -1,6 +1,7 @@
 """Hollow machines with a resolver and a proxy that do nothing, but note what reaches them.
 
-Its arguments are those of :mod:`bench.hollow_child`; a line on standard input makes each machine look up one service.
+Its arguments are those of :mod:`bench.fleets.hollow_child`; a line on standard input makes each machine look up one
+service.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ from pathlib import Path
 from typing import Any
 
 from actors.ports import Ports
-from fleet.ingress.proxy import Applied, Done, Statistics, Wanted
-from fleet.network.names_table import Change
-from fleet.records import endpoints_prefix
-from runners.sim.names import SimNames
+from argosy_core.rules.ingress.proxy import Applied, Done, Statistics, Wanted
+from argosy_core.rules.network.names_table import Change
+from argosy_core.rules.records import endpoints_prefix
+from tests.sim.ports.names import SimNames
 
-from .. import hollow_child
+from ..fleets import hollow_child
 
 #: The service that gets a second instance, the machines that use it, and those that have the label for an ingress.
 CHANGING, USERS, INGRESSES, LABEL = "changing", range(10), range(10, 13), "edge"

@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from cli.demo.lab.machine import Machine
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.network import in_network
 
 #: Large packets keep the thread that carries them from limiting the rate.
 MTU = 9000

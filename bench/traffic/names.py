@@ -17,7 +17,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 
-from kernel.documents import dump_toml
+from kernel.util.documents import dump_toml
 from tests.real.network import clients, images
 from tests.real.network.machine import Machine
 from tests.real.network.site import Site
@@ -78,7 +78,7 @@ def _start_hollow_machine(site: Site) -> None:
     settings = {"name": "hollow", "data-dir": str(home), "role": "agent", "private-network": False}
     joining = {"join": (site.address(1),), "token": site.token("--role", "agent"), "metadata": {"hollow": "yes"}}
     (home / "host.toml").write_text(dump_toml(settings | joining))
-    child = (sys.executable, "-m", "bench.hollow_child", "voter", str(home), str(site.folder / "journal"))
+    child = (sys.executable, "-m", "bench.fleets.hollow_child", "voter", str(home), str(site.folder / "journal"))
     site.client.spawn("env", "-C", str(ROOT), "setsid", *child)
     until("the hollow machine", lambda: "hollow" in site.ready())
 

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from functools import partial
 
-from cli.demo.lab.machine import Machine
-from fleet.ingress.listeners import READY_PATH
+from argosy.cli.demo.lab.machine import Machine
+from argosy_core.rules.ingress.haproxy.listeners import READY_PATH
 from tests.real.network import clients, images
 from tests.real.network.site import Site
 

@@ -8,10 +8,10 @@ import time
 from contextlib import closing
 from functools import partial
 
-from actors.operator.verbs import ingress as ingress_verbs
-from cli.demo.stage import STEP_S
-from cli.demo.wordpress.blog import HOST, USER
-from tests.clouds import TOKEN
+from actors.operator.verbs.traffic import ingress as ingress_verbs
+from argosy.cli.demo.stage import STEP_S
+from argosy.cli.demo.wordpress.blog import HOST, USER
+from tests.outside.clouds import TOKEN
 from tests.real.provider import ADDRESS, ENDPOINT, Provider
 
 from ..blog import Demo, make_leader, running

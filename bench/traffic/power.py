@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
-from fleet.cluster.leases import LEASE_S
+from argosy_core.rules.cluster.leases import LEASE_S
 from tests.real.network import clients, images
 from tests.real.network.site import Site
 

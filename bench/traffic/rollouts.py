@@ -8,7 +8,7 @@ import time
 from contextlib import chdir
 from functools import partial
 
-from fleet.ingress.haproxy import WORKER_SOCKET
+from argosy_core.rules.ingress.haproxy.config import WORKER_SOCKET
 from tests.real.network.clients import Steady
 from tests.real.network.site import Site
 

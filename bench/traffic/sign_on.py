@@ -10,8 +10,8 @@ from tempfile import TemporaryDirectory
 
 import requests
 
-from fleet.ingress.proxy import Server
-from runners.machine.interfaces import unused_port
+from argosy.drivers.machine.interfaces import unused_port
+from argosy_core.rules.ingress.proxy import Server
 from tests import conda
 from tests.real.ingress.clients import get
 from tests.real.ingress.driven import Ingress

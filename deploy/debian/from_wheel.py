@@ -10,10 +10,10 @@ from pathlib import Path
 import click
 from click_man.core import write_man_pages
 
-from cli.main import cli
-from cli.provision import downloads, package, runtime
-from cli.provision.deb import File, Tree
-from fleet.version import VERSION
+from argosy.cli.main import cli
+from argosy.cli.provision import downloads, package, runtime
+from argosy.cli.provision.deb import File, Tree
+from argosy_core.rules.version import VERSION
 
 
 def man_pages() -> Tree:

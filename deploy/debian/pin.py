@@ -11,13 +11,13 @@ import tomllib
 from email import message_from_bytes
 from pathlib import Path
 
-from cli.provision.package import ARCHITECTURES, GLIBC_MINOR
-from cli.provision.runtime import PYTHON
-from runners.os_image.payload import DOWNLOADERS
+from argosy.cli.provision.package import ARCHITECTURES, GLIBC_MINOR
+from argosy.cli.provision.runtime import PYTHON
+from argosy.drivers.os_image.payload import DOWNLOADERS
 
 ROOT = Path(__file__).resolve().parents[2]
 PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
-#: Python, and the libraries of the modules that ``cli/provision/runtime.py`` keeps.
+#: Python, and the libraries of the modules that ``argosy/cli/provision/runtime.py`` keeps.
 CONDA = {"python", "bzip2", "libexpat", "libffi", "liblzma", "libmpdec", "libuuid", "libzlib", "openssl", "zstd"}
 RESTIC = "0.18"
 #: The release of Debian that has this restic for arm64, which conda-forge lacks.

@@ -8,9 +8,9 @@ from unittest import mock
 import pytest
 
 from actors.network import followed, members
-from brain.store import Item
-from fleet.network.records import MEMBERS, MemberRecord
-from fleet.records import EndpointRecord, endpoints_prefix, key_of
+from argosy_core.rules.network.records import MEMBERS, MemberRecord
+from argosy_core.rules.records import EndpointRecord, endpoints_prefix, key_of
+from argosy_core.store.store import Item
 
 
 class Owner:

@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from actors.operator.troubles.capacity import CapacityCheck
-from fleet.scheduling.placement import Candidate, Placements
-from fleet.unitfile import parser
+from argosy.control.troubles.availability.capacity import CapacityCheck
+from argosy_core.rules.scheduling.placement import Candidate, Placements
+from argosy_core.rules.unitfile import parser
 
 
 @pytest.mark.parametrize(("sound", "quarantined", "is_doubtful"), [(1, 1, True), (1, 8, True), (2, 1, False)])

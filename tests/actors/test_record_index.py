@@ -7,8 +7,8 @@ import random
 import pytest
 
 from actors.record_index import RecordIndex
-from brain.store import Item
-from fleet.records import STATES, key_of
+from argosy_core.rules.records import STATES, key_of
+from argosy_core.store.store import Item
 
 ITEM = Item(b"", 1, 1, 1, 0, 0)
 MACHINES, UNITS = "mn", "abcdef"

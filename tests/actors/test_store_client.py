@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from actors.store_client import StoreClient
-from brain.store import Item
-from fleet.records import TIMERS, UNITS
+from argosy_core.rules.records import TIMERS, UNITS
+from argosy_core.store.store import Item
 
 from .replica.peers import Cluster
 

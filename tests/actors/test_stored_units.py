@@ -7,11 +7,11 @@ import random
 import pytest
 
 from actors.stored_units import StoredUnits, new_record
-from brain.store import Item
-from fleet.records import UNITS, key_of
-from fleet.scheduling import dependencies
-from fleet.unitfile import dialect, parser
-from fleet.unitfile.spec import RELATIONS, SERVICE_RELATIONS
+from argosy_core.rules.records import UNITS, key_of
+from argosy_core.rules.scheduling.ordering import dependencies
+from argosy_core.rules.unitfile import dialect, parser
+from argosy_core.rules.unitfile.spec import RELATIONS, SERVICE_RELATIONS
+from argosy_core.store.store import Item
 
 CONTAINER = "[Container]\nImage=web:1\nNetwork=app{0}.network\nNetworkAlias=web\n[Network app{0}.network]\n"
 ALIASED = "[Service]\nExecStart=/bin/web\n[Install]\nAlias=other{0}.service\n"

@@ -12,7 +12,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from cli.provision import local_cluster
+from argosy.cli.provision import local_cluster
 
 from .. import real_etcd
 from ..answers import Answer

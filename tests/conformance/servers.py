@@ -21,7 +21,7 @@ from urllib.parse import quote
 
 import pytest
 
-from cli.provision import local_cluster
+from argosy.cli.provision import local_cluster
 
 from .. import real_etcd
 from ..answers import Answer

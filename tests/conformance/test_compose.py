@@ -16,15 +16,16 @@ import pytest
 from click.testing import CliRunner
 from msgspec import inspect
 
-from cli.apps import compose, loading
-from cli.apps.compose import read_compose
-from cli.main import cli
-from fleet.apps.project import ProjectError
-from fleet.compose import keys, model
-from fleet.files.archive import ARCHIVE_BYTES_MAX
+from argosy.cli.apps.deploying import loading
+from argosy.cli.apps.projects import compose
+from argosy.cli.apps.projects.compose import read_compose
+from argosy.cli.main import cli
+from argosy_core.rules.apps.project import ProjectError
+from argosy_core.rules.compose import keys, model
+from argosy_core.rules.files.archive import ARCHIVE_BYTES_MAX
 
 from .. import docker_compose
-from ..fleet.compose.projects import created, lines, notes
+from ..argosy_core.rules.compose.projects import created, lines, notes
 from ..waiting import wait_until
 
 pytestmark = [pytest.mark.xdist_group("compose")]
@@ -284,7 +285,9 @@ def test_compose_is_given_up_once_with_its_plugin(read, runs: int, endless: Path
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_compose_ends_with_the_client(number: int, endless: Path) -> None:
-    code = "import pathlib, signal, cli.apps.compose as c; signal.signal(2, signal.default_int_handler); "
+    code = (
+        "import pathlib, signal, argosy.cli.apps.projects.compose as c; signal.signal(2, signal.default_int_handler); "
+    )
     code += f"c.read_compose(pathlib.Path({str(endless.parent)!r}))"
     with subprocess.Popen([sys.executable, "-c", code], stderr=subprocess.DEVNULL) as client:
         wait_until("the plugins", lambda: len(endless.read_text()) == 2)

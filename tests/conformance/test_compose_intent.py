@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from cli.apps.compose import read_compose, read_translator
-from fleet.apps.deployed import Deployed
-from fleet.apps.project import ProjectError
+from argosy.cli.apps.projects.compose import read_compose, read_translator
+from argosy_core.rules.apps.deployed import Deployed
+from argosy_core.rules.apps.project import ProjectError
 
 from .. import docker_compose
-from ..fleet.compose.projects import notes
+from ..argosy_core.rules.compose.projects import notes
 
 pytestmark = pytest.mark.xdist_group("compose")
 

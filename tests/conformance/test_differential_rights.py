@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from gateway.v3.messages import BY_PATH, STREAMED
+from argosy.gateway.v3.messages import BY_PATH, STREAMED
 
 from .. import real_etcd
 from ..real.peers import b64, prefix

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.units.files import read_file
+from argosy.cli.units.files import read_file
 
 pytestmark = [pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd: apt-get install systemd")]
 FILES = {"a-b-c": "a-b-c", "a-b-c@i": "a-b-c@", "a-b-c@j": "a-b-c@", "a--b-": "a--b-"}

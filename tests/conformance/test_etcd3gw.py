@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from cli.provision import local_cluster
+from argosy.cli.provision import local_cluster
 
 from ..real.cluster import port_offset, request
 from ..waiting import wait_until

@@ -14,8 +14,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from cli.etcd_flags import table
-from gateway.grpc.protobuf import CLASSES
+from argosy.cli.etcd_flags import table
+from argosy.gateway.grpc.protobuf import CLASSES
 
 from .. import real_etcd
 from ..real.cluster import port_offset, run_argosy

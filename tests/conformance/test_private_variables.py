@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from cli.apps.compose import read_compose, read_translator
-from fleet.apps.project import Project
+from argosy.cli.apps.projects.compose import read_compose, read_translator
+from argosy_core.rules.apps.project import Project
 
 from .. import docker_compose
-from ..fleet.compose.projects import created, spec
+from ..argosy_core.rules.compose.projects import created, spec
 
 FILES = {
     "compose.yaml": """

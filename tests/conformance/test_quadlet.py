@@ -18,10 +18,10 @@ from typing import Any
 
 import pytest
 
-from cli.units.files import FileReader
-from fleet.unitfile import dialect, parser
+from argosy.cli.units.files import FileReader
+from argosy_core.rules.unitfile import dialect, parser
 
-from ..fleet.container.requests import start
+from ..argosy_core.rules.container.requests import start
 
 _PREFIX = Path(__file__).parents[2] / ".cache/conda/podman"
 FILES = 100

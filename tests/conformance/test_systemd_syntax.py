@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from actors.unit.commands import Commands
-from fleet.recovery import Notes
-from fleet.unitfile import parser, readings
-from fleet.unitfile.syntax import UnitFileError
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile import parser, readings
+from argosy_core.rules.unitfile.syntax import UnitFileError
 
-from ..fleet.unitfile.generated import NAMES, Generator
+from ..argosy_core.rules.unitfile.generated import NAMES, Generator
 from .systemd import Systemd, missing
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from gateway.v3.messages import MESSAGES, SERVICES, STREAMED, STREAMS, Enum, Many, Small, Unsigned
+from argosy.gateway.v3.messages import MESSAGES, SERVICES, STREAMED, STREAMS, Enum, Many, Small, Unsigned
 
 from .. import real_etcd
 

@@ -16,10 +16,10 @@ from urllib.parse import urlencode
 import pytest
 import yaml
 
-from cli import examples
+from argosy.cli import examples
 
 from ..real.apps import stock_images
-from ..real.apps.backups import PASSWORD, problems, set_password
+from ..real.apps.data.backups import PASSWORD, problems, set_password
 from ..real.apps.project import RELEASE_S, Project
 from ..real.apps.stock_images import Image
 from ..real.network import clients

@@ -15,14 +15,14 @@ from pathlib import Path
 
 import pytest
 
-from cli.provision import downloads, package, runtime
-from fleet.programs import OWN_RESTIC
-from runners.restic import process
+from argosy.cli.provision import downloads, package, runtime
+from argosy.drivers.restic import process
+from argosy_core.rules.programs import OWN_RESTIC
 
 from ..real.stock.packages import CACHE_HOME
 
 #: Uses that have a fallback, which their own tests cover.
-OPTIONAL = {"runners/shim/foreign.py os pidfd_open", "runners/units/probes.py os pidfd_open"}
+OPTIONAL = {"argosy/drivers/shim/foreign.py os pidfd_open", "argosy/drivers/units/probes.py os pidfd_open"}
 #: The libraries of the packages on which that of Argosy depends.
 OF_THE_SYSTEM = re.compile(r"ld-linux|lib(c|m|dl|rt|util|pthread|gcc_s|stdc\+\+)\.so")
 PRINT_MISSING = """

@@ -22,7 +22,7 @@ from typing import Any
 import pytest
 import yaml
 
-from fleet.ingress.records import UNIT
+from argosy_core.rules.ingress.records import UNIT
 from metrics.catalogue import CATALOGUE
 
 from ..manual import ROOT, commands

@@ -17,8 +17,8 @@ from urllib.parse import urlsplit
 import pytest
 import yaml
 
-from cli import examples
-from cli.demo.lab.network import in_network
+from argosy.cli import examples
+from argosy.cli.demo.lab.network import in_network
 
 from .. import conda, docker_compose
 from ..browser import chromium

@@ -28,16 +28,16 @@ from actors.replica.messages import (
     Watching,
 )
 from actors.replica.state import PeerSettings, Replica
-from brain.codec import decode, encode
-from brain.store import Store
-from gateway.grpc.server import _METHODS
-from gateway.http.caller import Caller
-from gateway.http.connection import Connection
-from gateway.http.frames import PREFACE
-from gateway.http.request import Request
-from gateway.policy import FleetAccess
-from gateway.server import Gateway
-from gateway.v3.request import PATHS
+from argosy.gateway.grpc.server import _METHODS
+from argosy.gateway.http.caller import Caller
+from argosy.gateway.http.connection import Connection
+from argosy.gateway.http.frames import PREFACE
+from argosy.gateway.http.request import Request
+from argosy.gateway.policy import FleetAccess
+from argosy.gateway.server import Gateway
+from argosy.gateway.v3.request import PATHS
+from argosy_core.store.codec import decode, encode
+from argosy_core.store.store import Store
 from kernel.actor import Actor
 from kernel.address import Address
 from kernel.mailbox import Mailbox

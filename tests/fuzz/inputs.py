@@ -8,11 +8,11 @@ from typing import Any
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from fleet.unitfile import timer
-from fleet.unitfile.container import keys as container_keys
-from fleet.unitfile.keys import KEYS
-from fleet.updates import release
-from gateway.v3.messages import MESSAGES
+from argosy.gateway.v3.messages import MESSAGES
+from argosy_core.rules.unitfile.container import keys as container_keys
+from argosy_core.rules.unitfile.directives.keys import KEYS
+from argosy_core.rules.unitfile.timers import timer
+from argosy_core.rules.updates import release
 from transport.codec import decode, encode
 from transport.frames import frame
 

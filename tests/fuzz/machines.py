@@ -14,12 +14,24 @@ from msgspec.structs import asdict
 from actors.agent.messages import AgentPropose, AgentRange, AgentReads, AgentStream, WantedWatch
 from actors.agent.server import AgentServer
 from actors.operator.command import Command
-from actors.operator.control import Control
-from actors.operator.table import COMMANDS
 from actors.replica.messages import KeepAlive, TimeToLive
 from actors.store_client import to_json
-from brain.store import Store
-from fleet.records import AGENTS, ALIVE, MACHINES, ORDERS, PLACES, SECRETS, STATES, TOKENS, UNITS, JoinToken, key_of
+from argosy.control.control import Control
+from argosy.control.table import COMMANDS
+from argosy_core.rules.records import (
+    AGENTS,
+    ALIVE,
+    MACHINES,
+    ORDERS,
+    PLACES,
+    SECRETS,
+    STATES,
+    TOKENS,
+    UNITS,
+    JoinToken,
+    key_of,
+)
+from argosy_core.store.store import Store
 from kernel.actor import Actor, Timer
 from kernel.future import Future
 from kernel.mailbox import Mailbox, Promise

@@ -17,19 +17,19 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from brain import snapshot
-from brain.codec import encode as encode_record
-from brain.raft import Config
-from brain.store import Store
-from brain.wal import DamagedLogError
-from cli.output import terminal
-from cli.session import ClientSession
-from fleet.records import TimerRecord
-from fleet.unitfile import calendar, timer
-from fleet.unitfile import parser as unitfile
-from fleet.unitfile.syntax import UnitFileError
-from fleet.updates import release
-from fleet.updates.release import ReleaseError
+from argosy.cli.output import terminal
+from argosy.cli.session import ClientSession
+from argosy_core.rules.records import TimerRecord
+from argosy_core.rules.unitfile import parser as unitfile
+from argosy_core.rules.unitfile.syntax import UnitFileError
+from argosy_core.rules.unitfile.timers import calendar, timer
+from argosy_core.rules.updates import release
+from argosy_core.rules.updates.release import ReleaseError
+from argosy_core.store import snapshot
+from argosy_core.store.codec import encode as encode_record
+from argosy_core.store.raft import Config
+from argosy_core.store.store import Store
+from argosy_core.store.wal import DamagedLogError
 from transport.codec import FrameError, decode, encode, unpack
 from transport.frames import FrameReader, frame
 from transport.handshake import Handshake, Hello

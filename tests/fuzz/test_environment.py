@@ -19,6 +19,6 @@ print(*(getattr(module, "__file__", None) for module in list(sys.modules.values(
 def test_the_parsers_have_the_syntax_of_python_3_14():
     loaded = map(Path, subprocess.check_output([sys.executable, "-c", LIST], cwd=ROOT, text=True).splitlines())
     own = [path for path in loaded if path.suffix == ".py" and path.is_relative_to(ROOT) and ".venv" not in path.parts]
-    assert ROOT / "fleet/unitfile/syntax.py" in own
+    assert ROOT / "argosy_core/rules/unitfile/syntax.py" in own
     for path in own:
         ast.parse(without_lazy(path.read_bytes()), path, feature_version=(3, 14))

@@ -7,8 +7,8 @@ from inspect import Parameter
 
 import click
 
-from cli.etcd_flags import table
-from cli.main import cli
+from argosy.cli.etcd_flags import table
+from argosy.cli.main import cli
 
 from .signatures import COMPUTED, render
 

@@ -17,14 +17,14 @@ from unittest import mock
 
 import pytest
 
-from cli.units.log_reader import Line
-from fleet.rebuild.catalog import CLUSTER_STATE
-from kernel.backups import Snapshot
+from argosy.cli.units.log_reader import Line
+from argosy_core.rules.rebuild.catalog import CLUSTER_STATE
+from kernel.ports.backups import Snapshot
 from transport import ca, tls
 from transport.identity import IdentityFolder
 
-from .. import pki
 from ..image_archives import write_archive
+from ..outside import pki
 from ..sim.acme import add_issuers
 from ..sim.images.yard import Disk, SimEngine, SimImages
 from ..sim.ingress.edge import add_proxies
@@ -220,7 +220,7 @@ NOT_RUN = {
     "cluster move-store": "needs etcd",
     "cluster rebuild": "needs restic, run by a real unit",
     "cluster recover": "needs a stopped host",
-    "cluster takeover": "needs a host that restarts itself; tests/cli checks its keys",
+    "cluster takeover": "needs a host that restarts itself; tests/argosy/cli checks its keys",
     "cluster upgrade": "needs a machine with sshd",
     "ingress dns enable": "needs a DNS provider",
     "ingress test": "needs a floating address and a site to fetch",

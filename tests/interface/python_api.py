@@ -22,10 +22,10 @@ from .signatures import default_of, parameters_of, render
 
 #: What the manual names in its text, and no example imports.
 NAMES = (
-    "cli.etcd:main",
-    "cli.main:main",
+    "argosy.cli.etcd:main",
+    "argosy.cli.main:main",
     "kernel.supervision:RestartLimit",
-    "runners.boot:main",
+    "argosy.drivers.boot:main",
     "transport.client:Client",
     "transport.client:ClientTimeout",
     "transport.client:UnreachableError",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from gateway import fleet_api, fleetlock, page_files, server
-from gateway.grpc import server as grpc_server
-from gateway.v3 import request as v3
+from argosy.gateway import fleet_api, fleetlock, page_files, server
+from argosy.gateway.grpc import server as grpc_server
+from argosy.gateway.v3 import request as v3
 from transport.local import COMMAND_PATH
 
 #: Routes that the gateway tells apart in code and not by a table, with their methods.

@@ -7,11 +7,12 @@ import tomllib
 from collections.abc import Iterator
 from pkgutil import resolve_name
 
-from fleet.unitfile import keys, native, timer
-from fleet.unitfile.container import companion_keys, podman_args, pods
-from fleet.unitfile.container import keys as container_keys
-from fleet.unitfile.ingress import route_options, routes
-from host import config
+from argosy.host import config
+from argosy_core.rules.unitfile.container import companion_keys, podman_args, pods
+from argosy_core.rules.unitfile.container import keys as container_keys
+from argosy_core.rules.unitfile.directives import keys, native
+from argosy_core.rules.unitfile.ingress import route_options, routes
+from argosy_core.rules.unitfile.timers import timer
 from kernel.errors import OUTCOMES, Exit
 from metrics.catalogue import CATALOGUE
 from transport import context
@@ -20,12 +21,12 @@ from ..test_tidy import PACKAGES, ROOT
 
 #: Files that installed launchers and running units start by their path, or with ``python -m``.
 PROGRAMS = (
-    "cli/etcd.py",
-    "cli/main.py",
-    "runners/boot.py",
-    "runners/container_guard.py",
-    "runners/shim/__main__.py",
-    "runners/systemd/__main__.py",
+    "argosy/cli/etcd.py",
+    "argosy/cli/main.py",
+    "argosy/drivers/boot.py",
+    "argosy/drivers/container_guard.py",
+    "argosy/drivers/shim/__main__.py",
+    "argosy/drivers/systemd/__main__.py",
 )
 
 

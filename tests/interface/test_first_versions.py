@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.records import MachineRecord
-from fleet.unitfile import first_versions
-from fleet.unitfile.container import keys as container_keys
-from fleet.unitfile.ingress import route_options
-from fleet.unitfile.since import since
-from fleet.unitfile.syntax import UnitFileError
-from fleet.version import VERSION
+from argosy_core.rules.records import MachineRecord
+from argosy_core.rules.unitfile import first_versions
+from argosy_core.rules.unitfile.container import keys as container_keys
+from argosy_core.rules.unitfile.ingress import route_options
+from argosy_core.rules.unitfile.since import since
+from argosy_core.rules.unitfile.syntax import UnitFileError
+from argosy_core.rules.version import VERSION
 
 from ..previous import PREVIOUS, unpack_previous
 from ..test_tidy import ROOT

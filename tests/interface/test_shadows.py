@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from argosy._packages import PACKAGES
-from cli.demo import update
-from runners.os_image import payload
+from argosy.cli.demo import update
+from argosy.drivers.os_image import payload
+from argosy.packages import PACKAGES
 
 from ..test_tidy import ROOT
 
@@ -47,7 +47,7 @@ def test_a_whole_release_in_the_path_is_run(tmp_path: Path) -> None:
     """A launcher relies on this."""
     for package in ("argosy", *PACKAGES):
         shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("*.so"))
-    version = tmp_path / "fleet/version.py"
+    version = tmp_path / "argosy_core/rules/version.py"
     version.write_text(version.read_text().replace(f'VERSION = "{PROJECT["project"]["version"]}"', 'VERSION = "9.9.9"'))
     variables = {**os.environ, "PYTHONPATH": str(tmp_path)}
     printed = subprocess.check_output([sys.executable, "-P", "-m", "argosy", "--version"], env=variables, text=True)

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal, TypeAliasType, Union, get_args, get_
 
 from msgspec import Struct, UnsetType, structs
 
-from actors.operator.table import COMMANDS
+from argosy.control.table import COMMANDS
 
 from .signatures import COMPUTED, render
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kernel.atomic_file import AtomicFile, write_atomically
+from kernel.util.atomic_file import AtomicFile, write_atomically
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """Pauses that double."""
 
-from kernel.backoff import Backoff
+from kernel.util.backoff import Backoff
 
 
 def test_pauses_double_up_to_the_limit_until_a_reset():

@@ -5,10 +5,10 @@ import logging
 import pykka
 import pytest
 
-from kernel._defects import REPEAT_S, report_if_defect, suppress_and_report
 from kernel.actor import Actor, AskTimeout, MailboxFullError
+from kernel.defects import REPEAT_S, report_if_defect, suppress_and_report
 from kernel.errors import Failed
-from kernel.ports import DiskError
+from kernel.ports.protocols import DiskError
 from transport.errors import RemoteError
 
 pytestmark = pytest.mark.provokes("m1/worker")

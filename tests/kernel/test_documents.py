@@ -9,7 +9,7 @@ import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from kernel.documents import Value, dump_toml, dump_yaml, load_toml
+from kernel.util.documents import Value, dump_toml, dump_yaml, load_toml
 
 _STRINGS = st.text(st.characters(codec="utf-8"), max_size=4) | st.text('a \n"\\#:-', max_size=6).map("{}\n".format)
 _VALUES = st.recursive(

@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from kernel.escapes import escape, unescape
+from kernel.util.escapes import escape, unescape
 
 
 def test_escaped_bytes_are_printable_and_read_back() -> None:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from cli.etcd_flags import member
-from fleet.unitfile import parser, secrets
-from fleet.unitfile.container import section
-from gateway import members
-from kernel.host_port import host_of, is_loopback, join_host_port, split_host_port
+from argosy.cli.etcd_flags import member
+from argosy.gateway import members
+from argosy_core.rules.unitfile import parser, secrets
+from argosy_core.rules.unitfile.container import section
+from kernel.util.host_port import host_of, is_loopback, join_host_port, split_host_port
 
 
 @pytest.mark.parametrize(

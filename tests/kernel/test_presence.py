@@ -5,10 +5,10 @@ import os
 
 import pytest
 
-from cli.files.synced import SyncedFolder
-from host.data_directory import check_data
-from host.membership import HostError
-from kernel import presence
+from argosy.cli.files.synced import SyncedFolder
+from argosy.host.data_directory import check_data
+from argosy.host.membership import HostError
+from kernel.util import presence
 
 
 @pytest.fixture

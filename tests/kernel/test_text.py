@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kernel.text import TextError, decode, decode_utf8
-from kernel.text_file import read_text
+from kernel.util.text import TextError, decode, decode_utf8
+from kernel.util.text_file import read_text
 
 TEXT = "[Unit]\nDescription=café 東京\n"
 

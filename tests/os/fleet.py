@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from cli.session import ClientSession
+from argosy.cli.session import ClientSession
 from transport.client import ClientTimeout
 
 from ..real.cluster import run_argosy

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.machine import Machine
 
 from ..real.cluster import argosy_command
 from .fleet import Fleet

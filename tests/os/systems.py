@@ -9,9 +9,9 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from runners.os_image import debian
-from runners.os_image.tools import run
-from runners.slots import verity
+from argosy.drivers.os_image import debian
+from argosy.drivers.os_image.tools import run
+from argosy.drivers.slots import verity
 
 from ..real.cluster import argosy_command
 from ..test_tidy import ROOT

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from runners.os_image import debian
-from runners.os_image.tools import run
+from argosy.drivers.os_image import debian
+from argosy.drivers.os_image.tools import run
 
 from ..real.debian import build_package
 from ..real.engine import EngineHere

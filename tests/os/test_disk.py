@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.updates import release
-from runners.os_image import build, debian, disk, installer
-from runners.os_image.tools import DISK_TOOLS, ImageError, require, run
-from runners.slots import artefact, loader, store, verity
+from argosy.drivers.os_image import build, debian, disk, installer
+from argosy.drivers.os_image.tools import DISK_TOOLS, ImageError, require, run
+from argosy.drivers.slots import artefact, loader, store, verity
+from argosy_core.rules.updates import release
 
 from . import systems
 

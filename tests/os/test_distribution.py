@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from cli.provision.package import describe
-from fleet.version import VERSION
+from argosy.cli.provision.package import describe
+from argosy_core.rules.version import VERSION
 
 from ..manual import READER, ROOT, commands
 from ..real.stock import missing, packages, trees

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from runners.os_image import debian, disk
-from runners.slots import chunking, loader, verity
+from argosy.drivers.os_image import debian, disk
+from argosy.drivers.slots import chunking, loader, verity
 
 from ..waiting import wait_until
 from . import systems

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from runners.os_image.disk import Sizes
-from runners.os_image.tools import run
-from runners.slots import verity
+from argosy.drivers.os_image.disk import Sizes
+from argosy.drivers.os_image.tools import run
+from argosy.drivers.slots import verity
 
 from ..waiting import wait_until
 from . import systems

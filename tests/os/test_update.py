@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from runners.slots import verity
+from argosy.drivers.slots import verity
 
 from .machine import PATIENCE_S, Rack
 from .server import HOST_PATH, OWN_FILES, REPOSITORY, SAVED, Server

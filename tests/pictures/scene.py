@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from fleet.figures.series import RECENT_S
+from argosy_core.rules.figures.series import RECENT_S
 
 from ..real.cluster import STAYS, Cluster, port_offset
 from ..real.ingress.test_cluster import ports

@@ -9,19 +9,19 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from fleet.container.arguments import ContainerRun, run_arguments
-from fleet.unitfile.container import section
-from fleet.workloads import Ended, Event, Failed, Handle, Hello, Inside, Process, Session, Started
+from argosy.drivers.containers.port import Containers
+from argosy.drivers.processes.port import Processes
+from argosy.drivers.systemd.claim import claim
+from argosy.drivers.systemd.processes import SystemdProcesses
+from argosy.drivers.units.labels import kill_marked
+from argosy_core.rules.container.arguments import ContainerRun, run_arguments
+from argosy_core.rules.unitfile.container import section
+from argosy_core.rules.workloads import Ended, Event, Failed, Handle, Hello, Inside, Process, Session, Started
 from kernel.sim import SimMachine, World
-from runners.containers.port import Containers
-from runners.processes.port import Processes
-from runners.sim.ledger import ProcessLedger
-from runners.sim.processes import SimContainers, SimProcesses, Workloads
-from runners.systemd.claim import claim
-from runners.systemd.processes import SystemdProcesses
-from runners.units.labels import kill_marked
 
 from ..real.engine import IMAGE
+from ..sim.ports.ledger import ProcessLedger
+from ..sim.ports.processes import SimContainers, SimProcesses, Workloads
 from ..waiting import wait_until
 
 ENVIRONMENT = {"PATH": "/bin:/usr/bin", "ARGOSY_FENCE": "1"}

@@ -10,9 +10,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from fleet.workloads import Lost
-from runners.containers.port import Containers
-from runners.systemd.handle import SystemdHandle
+from argosy.drivers.containers.port import Containers
+from argosy.drivers.systemd.handle import SystemdHandle
+from argosy_core.rules.workloads import Lost
 
 from ..waiting import wait_until
 from .backends import Real

@@ -1,4 +1,4 @@
-"""Conformance of the real and the simulated disk to ``kernel/ports.py``."""
+"""Conformance of the real and the simulated disk to ``kernel/ports/protocols.py``."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from kernel.ports import Disk, DiskError
+from argosy.drivers.storage.disk import RealDisk
+from kernel.ports.protocols import Disk, DiskError
 from kernel.sim import SimMachine, World
-from runners.storage.disk import RealDisk
 
 Run = Callable[..., list[Any]]
 

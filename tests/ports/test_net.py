@@ -1,4 +1,4 @@
-"""Conformance of TCP on loopback and of the simulated network to ``kernel/ports.py``."""
+"""Conformance of TCP on loopback and of the simulated network to ``kernel/ports/protocols.py``."""
 
 from __future__ import annotations
 

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from fleet.updates import release
-from fleet.updates.release import Statement
-from kernel.ports import Slots
+from argosy.drivers.slots.port import HostSlots
+from argosy_core.rules.updates import release
+from argosy_core.rules.updates.release import Statement
+from kernel.ports.protocols import Slots
 from kernel.sim import Faults, SimMachine, World
-from runners.slots.port import HostSlots
 
 from ..sim.slots import Publisher, SimSlots
 

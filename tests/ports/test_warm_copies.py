@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from kernel.backups import Repository, Snapshot
-from kernel.ports import Room, VolumeError
+from kernel.ports.backups import Repository, Snapshot
+from kernel.ports.protocols import Room, VolumeError
+from kernel.ports.warm_copies import WarmCopy
 from kernel.sim import SimMachine, World
-from kernel.warm_copies import WarmCopy
-from runners.sim.volumes import SimVolumes
 
-from ..runners.backup.writers import needs_root
-from ..runners.volumes.standby import OPERATION, A, B, Standby, standby
+from ..argosy.drivers.backup.writers import needs_root
+from ..argosy.drivers.volumes.standby import OPERATION, A, B, Standby, standby
+from ..sim.ports.volumes import SimVolumes
 
 __all__ = ["standby"]
 

@@ -1,4 +1,4 @@
-"""Conformance of the runners of units to ``fleet/workloads.py``: real shims, a real engine, and the simulator."""
+"""Conformance of the runners of units to ``argosy_core/rules/workloads.py``: real shims, a real engine, and the simulator."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import signal
 
 import pytest
 
-from fleet.container.arguments import ImageSource
-from fleet.unitfile.secrets import Secret
-from fleet.workloads import Empty, Ended, Lost, Probe, Started
+from argosy_core.rules.container.arguments import ImageSource
+from argosy_core.rules.unitfile.secrets import Secret
+from argosy_core.rules.workloads import Empty, Ended, Lost, Probe, Started
 
 from .backends import Backend
 

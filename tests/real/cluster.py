@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from cli.provision import local_cluster
-from cli.session import TIMED_OUT, ClientSession
+from argosy.cli.provision import local_cluster
+from argosy.cli.session import TIMED_OUT, ClientSession
 from transport.client import ClientTimeout
 from transport.local import SOCKET_NAME, LocalConnection
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ..suite.selection import SHARERS
 from .cluster import Cluster, running

@@ -12,7 +12,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.machine import Machine
 
 from ..waiting import wait_until
 from .network.current_engine import unpacked

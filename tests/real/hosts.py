@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
-from cli.session import ClientSession
+from argosy.cli.session import ClientSession
 
 from ..previous import is_earlier
 from ..waiting import PATIENCE_S, wait_until

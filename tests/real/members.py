@@ -15,11 +15,11 @@ from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-from cli.demo.lab.machine import Machine, child_of
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.machine import Machine, child_of
+from argosy.cli.demo.lab.network import in_network
 
 from ..answers import Answer
-from ..etcd_pki import Authority, client_context
+from ..outside.etcd_pki import Authority, client_context
 from ..waiting import PATIENCE_S, wait_until
 from .namespaces import Network
 

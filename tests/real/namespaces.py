@@ -7,10 +7,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from cli.demo.lab import network as lab
-from cli.demo.lab.network import HUB, in_network, missing
-from cli.session import ClientSession
-from kernel.host_port import join_host_port
+from argosy.cli.demo.lab import network as lab
+from argosy.cli.demo.lab.network import HUB, in_network, missing
+from argosy.cli.session import ClientSession
+from kernel.util.host_port import join_host_port
 
 from .hosts import Hosts
 

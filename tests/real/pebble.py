@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from .. import pki
+from ..outside import pki
 from ..waiting import PATIENCE_S, wait_until
 from .network.current_engine import unpacked
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from cli.provision import local_cluster
+from argosy.cli.provision import local_cluster
 
 from ..answers import Answer
 from ..conformance.environment import etcd_under_test

@@ -9,10 +9,10 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 
-from cli.demo.lab.machine import Machine
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.network import in_network
 
-from ..clouds import CloudServer, MockHetzner
+from ..outside.clouds import CloudServer, MockHetzner
 
 ADDRESS = "198.51.100.10"
 _PORT = 8999

@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from kernel.replicated import Connection
-from runners.ceph.helper import Helper
+from argosy.drivers.ceph.helper import Helper
+from kernel.ports.replicated import Connection
 
 from ..waiting import wait_until
 

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from fleet.ingress.certificates import Source
-from fleet.ingress.issuer import Account, AcmeError, Issued, Pending, Window
-from fleet.ingress.records import IngressConfig
+from argosy.drivers.ingress import x509
+from argosy.drivers.ingress.issuer import HostIssuer
+from argosy_core.rules.ingress.certificates.issuer import Account, AcmeError, Issued, Pending, Window
+from argosy_core.rules.ingress.certificates.records import Source
+from argosy_core.rules.ingress.records import IngressConfig
 from kernel.sim import SimMachine
-from runners.ingress import x509
-from runners.ingress.issuer import HostIssuer
 
 from .fleet import Fleet
 

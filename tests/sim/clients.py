@@ -25,7 +25,7 @@ from actors.replica.messages import (
     Range,
     ReplicaError,
 )
-from brain.store import Item, StoreError
+from argosy_core.store.store import Item, StoreError
 
 from .linearizability import FOREVER, UNKNOWN, Operation, State
 

@@ -20,13 +20,13 @@ from actors.raft_peer import RaftPeer
 from actors.replica.etcd_voter import EtcdVoter
 from actors.replica.membership import RemovedError
 from actors.replica.messages import ChangeConfig, LeaderChanged, Propose, Query, ReplicaUp
-from brain import snapshot
-from brain.protocol import EXTERNAL
-from brain.raft import Config, Message, Raft, Role
-from brain.snapshot import Meta
-from brain.store import Store
+from argosy_core.store import snapshot
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Config, Message, Raft, Role
+from argosy_core.store.snapshot import Meta
+from argosy_core.store.store import Store
 from kernel.actor import Killed, Ref
-from kernel.ports import DiskError
+from kernel.ports.protocols import DiskError
 from kernel.sim import SimDispatcher, SimMachine, World
 from kernel.system import System
 from transport.router import Router

@@ -10,7 +10,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from kernel.ports import DiskError
+from kernel.ports.protocols import DiskError
 from kernel.sim import SimDisk, SimMachine
 
 

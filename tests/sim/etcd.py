@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from brain.external import LogRecord
-from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
+from argosy_core.store.external import LogRecord
+from kernel.ports.protocols import Etcd, EtcdChange, EtcdError, EtcdPair, EtcdRange
 from kernel.sim import SimMachine, World
 
 
@@ -54,7 +54,7 @@ class EtcdCluster:
         self._leases = {lease: (seconds, self.down_until + seconds) for lease, seconds in backup.leases.items()}
 
     def read(self, ranges: list[EtcdRange]) -> list[list[EtcdPair]]:
-        """As :class:`kernel.ports.Etcd` says."""
+        """As :class:`kernel.ports.protocols.Etcd` says."""
         self._expire()
         return [self._range(wanted) for wanted in ranges]
 
@@ -68,7 +68,7 @@ class EtcdCluster:
         return [self.pairs[key] for key in keys[: wanted.limit or None]]
 
     def change(self, change: EtcdChange) -> int:
-        """As :class:`kernel.ports.Etcd` says."""
+        """As :class:`kernel.ports.protocols.Etcd` says."""
         self._expire()
         size = sum(len(value) for _, value, _ in change.puts)
         if self.request_bytes_max is not None and size >= self.request_bytes_max:
@@ -111,13 +111,13 @@ class EtcdCluster:
         return index <= record.snapshot or record.matches(index, term)
 
     def grant(self, seconds: int) -> int:
-        """As :class:`kernel.ports.Etcd` says."""
+        """As :class:`kernel.ports.protocols.Etcd` says."""
         lease = self._last_lease = self._last_lease + 1
         self._leases[lease] = seconds, self.world.now + seconds
         return lease
 
     def keep_alive(self, lease: int) -> bool:
-        """As :class:`kernel.ports.Etcd` says."""
+        """As :class:`kernel.ports.protocols.Etcd` says."""
         self._expire()
         if lease not in self._leases or self._leases[lease][1] <= self.world.now:
             return False

@@ -12,36 +12,36 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any
 
-from actors.host_actors import Environment, HostActors, boot, boot_agent, founding_snapshot
 from actors.machine import LEASE_S, Identity, PrepareRestart
-from actors.operator.call import plain
 from actors.operator.command import Command
-from actors.operator.commands.unit.listings import rows
 from actors.ports import Ports
 from actors.replica.messages import ChangeConfig, Propose, TransferLeadership
 from actors.replica.state import PeerSettings, Replica
-from actors.stand_in.stand_in import TICK_S, StandIn
 from actors.store_client import to_json
-from brain.keyspace import FORMAT
-from brain.protocol import EXTERNAL
-from brain.raft import Settings
-from fleet.cluster.leases import is_large_fleet
-from fleet.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, key_of
-from fleet.records._sides import side_of, unit_of
+from argosy.control.call import plain
+from argosy.control.handlers.unit.listings import rows
+from argosy.host.host_actors import Environment, HostActors, boot, boot_agent, founding_snapshot
+from argosy.host.stand_in.stand_in import TICK_S, StandIn
+from argosy_core.rules.cluster.leases import is_large_fleet
+from argosy_core.rules.records import AGENTS, ENDPOINTS, STATES, EndpointRecord, StateRecord, key_of
+from argosy_core.rules.records.sides import side_of, unit_of
+from argosy_core.store.keyspace import FORMAT
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Settings
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
-from runners.sim.ledger import ProcessLedger
-from runners.sim.network import SimNetwork
-from runners.sim.pauses import SimPauses
-from runners.sim.processes import SimContainers, SimProcesses, Workloads
-from runners.sim.replicated import SimReplicated, SimStorage
-from runners.sim.volumes import SimVolumes
-from runners.sim.warm_copies import SimWarmCopies
 from transport.router import CONTROL, agent_sender
 
 from .etcd import EtcdCluster, SimEtcd
 from .folders import Disk, SimFolders
 from .indexes import build_indexes, lasting_differences
 from .packed import packed_at_once
+from .ports.ledger import ProcessLedger
+from .ports.network import SimNetwork
+from .ports.pauses import SimPauses
+from .ports.processes import SimContainers, SimProcesses, Workloads
+from .ports.replicated import SimReplicated, SimStorage
+from .ports.volumes import SimVolumes
+from .ports.warm_copies import SimWarmCopies
 
 UNIT = """[Service]
 ExecStart=/bin/serve

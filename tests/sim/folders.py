@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from fleet.files import layout
-from fleet.files.layout import Delivery, Done, Found
+from argosy_core.rules.files import layout
+from argosy_core.rules.files.layout import Delivery, Done, Found
 from kernel.sim import SimMachine
 
 #: By unit: what was delivered, and the content by path.
@@ -13,7 +13,7 @@ Disk = dict[str, tuple[Delivery, dict[str, bytes]]]
 
 
 class SimFolders:
-    """Implements :class:`fleet.files.layout.UnitFolders`; ``disk`` outlives the host."""
+    """Implements :class:`argosy_core.rules.files.layout.UnitFolders`; ``disk`` outlives the host."""
 
     def __init__(self, machine: SimMachine, disk: Disk) -> None:
         self._machine = machine

@@ -12,8 +12,8 @@ from functools import partial
 
 import pytest
 
-from fleet.cluster.leases import LEASE_S
-from fleet.storage.status import STATUS, Health, StorageStatus
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.storage.status import STATUS, Health, StorageStatus
 from kernel.sim import Faults, SimMachine, World
 
 from .fleet import Fleet, FleetFailure

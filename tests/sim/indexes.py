@@ -15,29 +15,29 @@ from actors.leader.indexed import IndexedActor
 from actors.leader.scheduling.view import View, spec_of
 from actors.leader.updates.scheduler import Scheduler
 from actors.network import service_records
-from actors.operator import fleet_view
-from actors.operator._state.app_records import unit_states
-from actors.operator.commands.app.service_index import ServiceIndex
-from actors.operator.commands.app.service_rows import service_rows
-from actors.operator.commands.monitoring import pages
-from actors.operator.control import Control
-from actors.operator.fleet_mirror import FleetMirror
-from actors.operator.route_index import RouteIndex
-from actors.operator.service_counts import ServiceCounts
-from actors.operator.troubles.index import TroubleIndex
-from actors.operator.unit_index import UnitIndex
 from actors.pace import Pace
 from actors.record_index import RecordIndex
 from actors.store_client import StoreClient
 from actors.stored_units import StoredUnits, unit_record
-from brain.store import Store
-from fleet.apps.records import APPS, AppRecord
-from fleet.cluster.sites import site_of
-from fleet.network.services import Claims
-from fleet.records import UNITS, name_in
-from fleet.scheduling._placement_state import SITE_KEY
-from fleet.scheduling.placement import Placements
-from fleet.troubles.trouble import Kind
+from argosy.control import fleet_view
+from argosy.control.control import Control
+from argosy.control.fleet_mirror import FleetMirror
+from argosy.control.handlers.app.service_index import ServiceIndex
+from argosy.control.handlers.app.service_rows import service_rows
+from argosy.control.handlers.monitoring import pages
+from argosy.control.route_index import RouteIndex
+from argosy.control.service_counts import ServiceCounts
+from argosy.control.state.app_records import unit_states
+from argosy.control.troubles.index import TroubleIndex
+from argosy.control.unit_index import UnitIndex
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.cluster.sites import site_of
+from argosy_core.rules.network.services import Claims
+from argosy_core.rules.records import UNITS, name_in
+from argosy_core.rules.scheduling.placement import Placements
+from argosy_core.rules.scheduling.placement_state import SITE_KEY
+from argosy_core.rules.troubles.trouble import Kind
+from argosy_core.store.store import Store
 
 if TYPE_CHECKING:
     from .fleet import Fleet

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from actors.replica.messages import ReplicaUp, Watch, Watched
-from brain import snapshot, wal
-from brain.codec import decode, decode_own
-from brain.locks import LOCKS_PREFIX
-from brain.protocol import EXTERNAL
-from brain.raft import Config, HardState, Kind, Message, Raft, Role
-from brain.raftlog import Entry, EntryKind
-from brain.store import Event, Store, StoreError
-from brain.wal import DamagedLogError
+from argosy_core.store import snapshot, wal
+from argosy_core.store.codec import decode, decode_own
+from argosy_core.store.locks import LOCKS_PREFIX
+from argosy_core.store.protocol import EXTERNAL
+from argosy_core.store.raft import Config, HardState, Kind, Message, Raft, Role
+from argosy_core.store.raftlog import Entry, EntryKind
+from argosy_core.store.store import Event, Store, StoreError
+from argosy_core.store.wal import DamagedLogError
 from kernel.sim import SimDisk
 
 from .linearizability import Operation

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from unittest import mock
 
-from fleet.cluster import leases
+from argosy_core.rules.cluster import leases
 
 
 def large_rules(agents: int = 1) -> AbstractContextManager[object]:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from brain.raft import Config, HardState, Kind, NotLeaderError, Raft, Ready, Role, Settings
-from brain.raftlog import RaftLog
+from argosy_core.store.raft import Config, HardState, Kind, NotLeaderError, Raft, Ready, Role, Settings
+from argosy_core.store.raftlog import RaftLog
 
 
 class VoteWithoutSync(Raft):

@@ -10,7 +10,7 @@ import random
 from dataclasses import dataclass, field, fields
 
 from actors.replica.state import PeerSettings
-from brain.raft import Settings
+from argosy_core.store.raft import Settings
 from kernel.sim import Faults
 
 #: Faults that happen at moments; the others are rates of the network, the disks and the clocks.

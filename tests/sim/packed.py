@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from actors.replica.packing import Packing
-from brain import codec, keyspace, packing
+from argosy_core.store import codec, keyspace, packing
 
 
 @contextmanager

@@ -26,7 +26,7 @@ def agree(shell: Shell, line: str, meanwhile: Callable[[], object] = lambda: Non
 
         terminal.setattr("click.testing._NamedTextIOWrapper.isatty", lambda _: True)
         terminal.setattr("click.confirm", answer)
-        terminal.setattr("cli.output.countdown.wait_for_cancel", answer)
+        terminal.setattr("argosy.cli.output.countdown.wait_for_cancel", answer)
         result = shell.run(*line.split(), cwd=cwd)
     assert questions, result.output
     return result

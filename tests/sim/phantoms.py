@@ -9,10 +9,7 @@ from msgspec.structs import replace
 
 from actors.replica.messages import Propose
 from actors.store_client import StoreClient
-from brain import commands
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.records import (
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     PLACES,
@@ -24,6 +21,9 @@ from fleet.records import (
     key_of,
     names_in,
 )
+from argosy_core.store import commands
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 
 from .stage import Stage
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from fleet.records import ALIVE, key_of
+from argosy_core.rules.records import ALIVE, key_of
 from kernel.sim import World
 
 from .apps.shop import MIGRATE, Shop, container, service

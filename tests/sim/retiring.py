@@ -15,7 +15,7 @@ def operating(fleet: Fleet) -> Iterator[Shell]:
     """Open a command line whose pauses pass in simulated time."""
     with (
         in_front_of(fleet) as shell,
-        mock.patch("cli.following.time", sleep=fleet.world.run, monotonic=lambda: fleet.world.now),
+        mock.patch("argosy.cli.following.time", sleep=fleet.world.run, monotonic=lambda: fleet.world.now),
     ):
         yield shell
 

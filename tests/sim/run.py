@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
-from brain.raft import Raft
+from argosy_core.store.raft import Raft
 
 from .cluster import Outcome, SimFailure, run_seed
 from .mutants import MUTANTS

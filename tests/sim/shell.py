@@ -11,10 +11,10 @@ from unittest import mock
 import pytest
 from click.testing import CliRunner, Result
 
-from actors.operator.access import FromUser
 from actors.operator.command import Command
-from cli.main import cli
-from cli.session import ClientSession
+from argosy.cli.main import cli
+from argosy.cli.session import ClientSession
+from argosy.control.access import FromUser
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 from transport import codec
@@ -60,7 +60,7 @@ class Shell:
         return {}
 
     def run(self, *words: str | Path, cwd: Path | None = None, stdin: bytes | None = None) -> Result:
-        with chdir(cwd or Path.cwd()), mock.patch("cli.images.docker.present", self.own_images):
+        with chdir(cwd or Path.cwd()), mock.patch("argosy.cli.images.docker.present", self.own_images):
             return CliRunner().invoke(cli, list(map(str, words)), input=stdin, catch_exceptions=False)
 
     def ok(self, *words: str | Path, cwd: Path | None = None) -> str:
@@ -97,6 +97,8 @@ def _connected(shell: Shell) -> Iterator[Shell]:
                 raise RemoteError(error.code, str(error)) from None
 
         patch.setattr(ClientSession, "try_ask", try_ask)
-        patch.setattr("cli.commands.deploy.POLL_S", 0)
-        patch.setattr("cli.apps.sites.look_up", lambda names: {name: shell.dns.get(name, {name}) for name in names})
+        patch.setattr("argosy.cli.commands.deploy.POLL_S", 0)
+        patch.setattr(
+            "argosy.cli.apps.sites.look_up", lambda names: {name: shell.dns.get(name, {name}) for name in names}
+        )
         yield shell

@@ -8,12 +8,12 @@ from typing import Any
 
 from msgspec import to_builtins
 
-from fleet.updates import release
-from fleet.version import VERSION
+from argosy.drivers import boot
+from argosy.drivers.slots import artefact, chunking, store
+from argosy.drivers.slots.store import Slots
+from argosy_core.rules.updates import release
+from argosy_core.rules.version import VERSION
 from kernel.sim import SimMachine
-from runners import boot
-from runners.slots import artefact, chunking, store
-from runners.slots.store import Slots
 
 
 class SimSlots(Slots):

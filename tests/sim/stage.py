@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from actors.operator.command import Command
-from fleet.records import UNITS
+from argosy_core.rules.records import UNITS
 from kernel.sim import World
 
 from .fleet import Fleet

@@ -11,8 +11,8 @@ from contextlib import contextmanager, nullcontext
 from unittest import mock
 
 from actors.agent import agent, server
-from fleet.cluster.leases import LEASE_S
-from fleet.cluster.stalls import STALL_S_MAX
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.cluster.stalls import STALL_S_MAX
 from kernel.sim import Faults, World
 
 from .disk import HeldWrites

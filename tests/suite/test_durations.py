@@ -11,8 +11,10 @@ from .durations import Duration
 from .results import COMPLETE, MIXED, Result
 from .targets import Target
 
-LONG = Result("tests/brain/test_locks.py::long", "passed", 60, 20)
-SHORT = [Result(f"tests/brain/test_locks.py::short[{number}]", "passed", 0.25, 0.25) for number in range(12)]
+LONG = Result("tests/argosy_core/store/test_locks.py::long", "passed", 60, 20)
+SHORT = [
+    Result(f"tests/argosy_core/store/test_locks.py::short[{number}]", "passed", 0.25, 0.25) for number in range(12)
+]
 END = Result(COMPLETE, "passed")
 
 

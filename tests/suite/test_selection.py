@@ -54,8 +54,8 @@ def test_the_merge_check_runs_the_proof_of_every_promise() -> None:
 @pytest.mark.parametrize(
     ("test", "marked", "expected"),
     [
-        ("tests/fleet/test_a.py::test_new", None, Target.QUICK),
-        ("tests/fleet/test_a.py::test_long", Target.SLOW, Target.SLOW),
+        ("tests/argosy_core/rules/test_a.py::test_new", None, Target.QUICK),
+        ("tests/argosy_core/rules/test_a.py::test_long", Target.SLOW, Target.SLOW),
         ("tests/sim/units/test_a.py::test_new", None, Target.SLOW),
         ("tests/sim/units/test_a.py::test_seed[2]", Target.THOROUGH, Target.THOROUGH),
         ("tests/real/apps/test_a.py::test_new", None, Target.THOROUGH),
@@ -109,7 +109,7 @@ def test_the_files_that_enable_storage_share_two_lanes() -> None:
 
 
 def test_an_area_is_a_folder_or_a_word_in_the_name_of_a_file() -> None:
-    assert is_in_area("tests/runners/volumes/test_copy.py::test_it", "volumes")
+    assert is_in_area("tests/argosy/drivers/volumes/test_copy.py::test_it", "volumes")
     assert is_in_area("tests/sim/units/test_volume_operations.py::test_it", "volumes")
     assert not is_in_area("tests/sim/units/test_timers.py::test_it[a/volumes/b]", "volumes")
 

@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 from msgspec import Struct
 
 from actors.replica import messages as raft_messages
-from brain import codec as brain_codec
-from brain.raft import Message
+from argosy_core.store import codec as brain_codec
+from argosy_core.store.raft import Message
 from transport import codec
 from transport.codec import FrameError, decode, encode, pack, register_type, unpack
 
@@ -226,7 +226,9 @@ EXAMPLES: dict[type, Any] = {
 
 def _registered() -> list[type]:
     """The types that the Raft peer sends to other hosts."""
-    return [kind for kind in codec._by_class if kind.__module__ in ("brain.messages", "actors.replica.messages")]
+    return [
+        kind for kind in codec._by_class if kind.__module__ in ("argosy_core.store.messages", "actors.replica.messages")
+    ]
 
 
 def test_every_registered_type_of_the_raft_peer_is_tested_here() -> None:

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from kernel.guard_reports import CALM_REPORT_S, PREFIX, URGENT_REPORT_S, Finding, encode, token_hash
-from kernel.host_port import split_host_port
-from runners.containers.guard_contacts import GuardContacts
-from runners.guard_reports import Findings, Reporter
+from argosy.drivers.containers.guard_contacts import GuardContacts
+from argosy.drivers.guard_reports import Findings, Reporter
+from kernel.ports.guard_reports import CALM_REPORT_S, PREFIX, URGENT_REPORT_S, Finding, encode, token_hash
+from kernel.util.host_port import split_host_port
 from transport import guard_reports
 from transport.silence import unaccepted
 

@@ -20,7 +20,7 @@ from transport.tcp import CONTROL
 from transport.tls import IdentityError
 from transport.user_tls import FILE_BYTES_MAX, TlsSettings, UserTls
 
-from ..etcd_pki import Authority, Files
+from ..outside.etcd_pki import Authority, Files
 from .nets import Net, until
 
 

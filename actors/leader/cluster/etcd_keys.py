@@ -9,8 +9,8 @@ from __future__ import annotations
 import logging
 from typing import Any, ClassVar
 
-from brain.store import Item, prefix_end
-from kernel.ports import Etcd, EtcdChange, EtcdError, EtcdRange
+from argosy_core.store.store import Item, prefix_end
+from kernel.ports.protocols import Etcd, EtcdChange, EtcdError, EtcdRange
 
 from ...ports import Ports
 from ..leader_actor import LeaderActor, Round

@@ -19,30 +19,30 @@ from itertools import islice
 import msgspec
 from msgspec.structs import replace
 
-from brain import commands
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.cluster.stalls import STALLS
-from fleet.ingress.floating import FLOATING, PEERS_MAX
-from fleet.ingress.records import SERVING
-from fleet.network.records import CONFIG, SUBNETS, Mode, NetworkConfig, SubnetRecord
-from fleet.reach import voters
-from fleet.reach.debounce import Pair
-from fleet.reach.ingresses import Ingresses, yielding
-from fleet.reach.records import INTACT, REACH, Reach
-from fleet.reach.tunnels import Tunnels, worse_ends
-from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
-from fleet.steering.records import DNS_SETTINGS, ELECTION, STEERING
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.ingress.floating import FLOATING, PEERS_MAX
+from argosy_core.rules.ingress.records import SERVING
+from argosy_core.rules.network.records import CONFIG, SUBNETS, Mode, NetworkConfig, SubnetRecord
+from argosy_core.rules.reach import voters
+from argosy_core.rules.reach.debounce import Pair
+from argosy_core.rules.reach.ingresses import Ingresses, yielding
+from argosy_core.rules.reach.records import INTACT, REACH, Reach
+from argosy_core.rules.reach.tunnels import Tunnels, worse_ends
+from argosy_core.rules.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
+from argosy_core.rules.steering.records import DNS_SETTINGS, ELECTION, STEERING
+from argosy_core.store import commands
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 from kernel.actor import Ref, handles
+from kernel.defects import report_if_defect
 from kernel.system import System
 from metrics.sample import Sample
 from transport.router import Router
 
 from ...operator.command import Command
-from ...operator.verbs import ingress as ingress_verbs
-from ...operator.verbs import network as network_verbs
-from ...operator.verbs import trouble as trouble_verbs
+from ...operator.verbs.monitoring import trouble as trouble_verbs
+from ...operator.verbs.traffic import ingress as ingress_verbs
+from ...operator.verbs.traffic import network as network_verbs
 from ...ports import Ports
 from ...replica.messages import ReplicaStatus, Status, TransferLeadership
 from ...replica.state import Replica

@@ -1,15 +1,15 @@
 """Keeps the retirement of a machine going, on the Raft leader.
 
-Each step is made of operators' commands, so the control actor takes it: see ``actors/operator/commands/retirement/``.
+Each step is made of operators' commands, so the control actor takes it: see ``argosy/control/handlers/retirement/``.
 """
 
 from __future__ import annotations
 
 import logging
 
-from brain.store import Item
-from fleet.retirement.records import RETIREMENT, Retirement
-from kernel._defects import report_if_defect
+from argosy_core.rules.retirement.records import RETIREMENT, Retirement
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 
 from ...operator.verbs.retirement import ADVANCE_HERE
 from ..leader_actor import LeaderActor, Round

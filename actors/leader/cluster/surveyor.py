@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 import msgspec
 
-from brain import commands
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.cluster.geography import GEOGRAPHY, NOW, SITES_MAX, Geography, Pair, pair_of
-from fleet.cluster.sites import site_of
-from fleet.cluster.survey import CONFIRMATIONS, Survey
-from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
+from argosy_core.rules.cluster.geography import GEOGRAPHY, NOW, SITES_MAX, Geography, Pair, pair_of
+from argosy_core.rules.cluster.sites import site_of
+from argosy_core.rules.cluster.survey import CONFIRMATIONS, Survey
+from argosy_core.rules.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
+from argosy_core.store import commands
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 from kernel.actor import Ref
 from transport.router import Router
 
@@ -43,7 +43,7 @@ class _Machine(NamedTuple):
 
 
 class Surveyor(LeaderActor):
-    """Keeps the records of ``fleet/cluster/geography.py``."""
+    """Keeps the records of ``argosy_core/rules/cluster/geography.py``."""
 
     PREFIXES = (MACHINES, ORDERS, ALIVE, GEOGRAPHY)
     gather_s = _CONFIRM_S

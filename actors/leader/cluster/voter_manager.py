@@ -1,7 +1,7 @@
 """Promotes machines to voters, replaces lost voters and spreads votes over sites, on the Raft leader.
 
-``fleet/cluster/voters.py`` decides what to change, from what the leader knows of its followers.  A new leader starts
-the wait for lost voters again.
+``argosy_core/rules/cluster/voters.py`` decides what to change, from what the leader knows of its followers.  A new
+leader starts the wait for lost voters again.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from brain.store import Item
-from fleet.cluster import voters
-from fleet.cluster.failure_domains import Location
-from fleet.cluster.voters import Change, Member
-from fleet.reach.records import REACH
-from fleet.records import ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
-from fleet.retirement.records import RETIREMENT, Phase
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster import voters
+from argosy_core.rules.cluster.failure_domains import Location
+from argosy_core.rules.cluster.voters import Change, Member
+from argosy_core.rules.reach.records import REACH
+from argosy_core.rules.records import ELECTORATE, MACHINES, ORDERS, MachineRecord, Orders, VoterCount, key_of
+from argosy_core.rules.retirement.records import RETIREMENT, Phase
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 from transport.router import Router
 
-from ...operator.verbs.trouble import PROBE_HERE
+from ...operator.verbs.monitoring.trouble import PROBE_HERE
 from ...ports import Ports
 from ...replica.membership import CAUGHT_UP_ENTRIES
 from ...replica.messages import ChangeConfig, ReplicaStatus, Status

@@ -1,4 +1,4 @@
-"""The stored units of an application, as ``fleet/apps/release.py`` sees and changes them."""
+"""The stored units of an application, as ``argosy_core/rules/apps/releases/release.py`` sees and changes them."""
 
 from __future__ import annotations
 
@@ -7,18 +7,16 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.apps.data_jobs import release_backup_unit
-from fleet.apps.host_names import instance_of
-from fleet.apps.parts import Seen
-from fleet.apps.records import owner_of, set_of
-from fleet.apps.release_edits import Delete, Edit, Halt, Put, Revert, Roll, Supersede, Unblock
-from fleet.backups import tasks
-from fleet.causes import Cause
-from fleet.deploy import _overlap, health, rollout
-from fleet.deploy.health import Run
-from fleet.records import (
+from argosy_core.rules.apps.data.host_names import instance_of
+from argosy_core.rules.apps.data_jobs import release_backup_unit
+from argosy_core.rules.apps.parts import Seen
+from argosy_core.rules.apps.records import owner_of, set_of
+from argosy_core.rules.apps.releases.edits import Delete, Edit, Halt, Put, Revert, Roll, Supersede, Unblock
+from argosy_core.rules.backups import tasks
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.deploy import health, overlap, rollout
+from argosy_core.rules.deploy.health import Run
+from argosy_core.rules.records import (
     DONE,
     PLACES,
     ROLLOUTS,
@@ -34,12 +32,14 @@ from fleet.records import (
     dump_list,
     key_of,
 )
-from fleet.records.rollouts import RolloutFailure
-from fleet.scheduling import dependencies, start_order
-from fleet.scheduling.dependencies import Phase
-from fleet.scheduling.start_order import Instance
-from fleet.unitfile import names
-from fleet.volumes.writes import may_write, written_by
+from argosy_core.rules.records.rollouts import RolloutFailure
+from argosy_core.rules.scheduling.ordering import dependencies, start_order
+from argosy_core.rules.scheduling.ordering.dependencies import Phase
+from argosy_core.rules.scheduling.ordering.start_order import Instance
+from argosy_core.rules.unitfile import names
+from argosy_core.rules.volumes.writes import may_write, written_by
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 
 from ...stored_units import StoredUnits, new_record, skip, template_of
 from ...stored_versions import StoredVersions, begin, halt, with_version
@@ -219,7 +219,7 @@ def transaction(
                     )
                 )
             case Unblock():
-                steps.append(commands.put(key_of(UNITS, unit), _overlap.unblocked(known.units[unit].record).dump()))
+                steps.append(commands.put(key_of(UNITS, unit), overlap.unblocked(known.units[unit].record).dump()))
             case Halt():
                 guards.append(known.guard(ROLLOUTS, unit))
                 steps += halt(known, unit, now)
@@ -264,7 +264,7 @@ def _put(
         is_superseded=before.is_superseded and edit.desired is Desired.LOADED,
     )
     if edit.stops_first:
-        record = _overlap.stopped_first(record)
+        record = overlap.stopped_first(record)
     steps = [commands.put(key_of(UNITS, unit), record.dump())]
     if exists and before.hash != part.hash and not names.parse(unit).template:
         versions = with_version(known, unit, part.hash, part.content, now)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from brain import commands
-from fleet.apps.data_jobs import release_backup_unit
-from fleet.apps.records import AppRecord, BackupSchedule
-from fleet.apps.release import Step
-from fleet.backups import tasks
-from fleet.records import UNITS, Desired, key_of
+from argosy_core.rules.apps.data_jobs import release_backup_unit
+from argosy_core.rules.apps.records import AppRecord, BackupSchedule
+from argosy_core.rules.apps.releases.release import Step
+from argosy_core.rules.backups import tasks
+from argosy_core.rules.records import UNITS, Desired, key_of
+from argosy_core.store import commands
 
 from ...stored_units import StoredUnits, new_record
 from ..leader_actor import Transaction

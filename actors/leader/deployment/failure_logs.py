@@ -9,15 +9,21 @@ from collections.abc import Collection
 import msgspec
 from msgspec.structs import replace
 
-from brain import commands
-from fleet.apps import failure_logs
-from fleet.apps.failure_logs import FAILURE_LOGS, LINE_CHARS_MAX, MACHINES_MAX, FailureLog, KeptLines
-from fleet.apps.records import APPS, AppRecord, Contents
-from fleet.ingress.claims import family
-from fleet.records import StateRecord, key_of
-from kernel._defects import report_if_defect
+from argosy_core.rules.apps.records import APPS, AppRecord, Contents
+from argosy_core.rules.apps.releases import failure_logs
+from argosy_core.rules.apps.releases.failure_logs import (
+    FAILURE_LOGS,
+    LINE_CHARS_MAX,
+    MACHINES_MAX,
+    FailureLog,
+    KeptLines,
+)
+from argosy_core.rules.ingress.claims import family
+from argosy_core.rules.records import StateRecord, key_of
+from argosy_core.store import commands
+from kernel.defects import report_if_defect
 
-from ...operator.verbs import app as app_verbs
+from ...operator.verbs.apps import app as app_verbs
 from ..leader_actor import LeaderActor
 
 logger = logging.getLogger("argosy.releases")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kernel._defects import report_if_defect
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 from kernel.errors import StillPulling, code_of
 from transport.router import RemoteRef, Router
 

@@ -6,15 +6,15 @@ import logging
 import re
 from typing import ClassVar
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Store, prefix_end
-from fleet.apps.records import RELEASES
-from fleet.apps.rehearsals.records import CANDIDATES
-from fleet.files.records import ARCHIVES, GRACE_S, PIECES, SECRET_VERSIONS, Offer
-from fleet.records import PLACES, SECRETS, UNITS, VERSIONS, key_of, name_in
-from fleet.unitfile.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
-from kernel._defects import report_if_defect
+from argosy_core.rules.apps.records import RELEASES
+from argosy_core.rules.apps.rehearsals.records import CANDIDATES
+from argosy_core.rules.files.records import ARCHIVES, GRACE_S, PIECES, SECRET_VERSIONS, Offer
+from argosy_core.rules.records import PLACES, SECRETS, UNITS, VERSIONS, key_of, name_in
+from argosy_core.rules.unitfile.directives.files import FILE_VERSION_KEY, SECRET_VERSION_KEY
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Store, prefix_end
+from kernel.defects import report_if_defect
 
 from ...pace import Pace
 from ...replica.messages import Query

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from transport.router import Router
 
-from ...operator.verbs import ingress as ingress_verbs
+from ...operator.verbs.traffic import ingress as ingress_verbs
 from ...store_client import StoreClient
 from ..ingress_polls import BATCH_MAX, ask_ingresses, serving_machines
 

@@ -8,10 +8,10 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.apps import old_containers
-from fleet.apps.records import APPS, AppRecord
+from argosy_core.rules.apps.data import old_containers
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 from kernel.actor import Ref
 from transport.router import Router
 

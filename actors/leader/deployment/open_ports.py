@@ -9,7 +9,7 @@ import msgspec
 
 from transport.router import Router
 
-from ...operator.verbs import ingress as ingress_verbs
+from ...operator.verbs.traffic import ingress as ingress_verbs
 from ...store_client import StoreClient
 from ..ingress_polls import BATCH_MAX, ask_ingresses, serving_machines
 

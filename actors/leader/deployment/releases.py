@@ -1,8 +1,8 @@
 """This actor carries out the releases of applications. It is active only on the Raft leader.
 
-The pure function ``step`` in ``fleet/apps/release.py`` decides what to change next. This actor collects the facts for
-it, and writes each decision in a transaction that fails if the application or one of the edited units has changed in
-the meantime. All progress is in the store, so the next leader can continue a release.
+The pure function ``step`` in ``argosy_core/rules/apps/releases/release.py`` decides what to change next. This actor
+collects the facts for it, and writes each decision in a transaction that fails if the application or one of the edited
+units has changed in the meantime. All progress is in the store, so the next leader can continue a release.
 """
 
 from __future__ import annotations
@@ -15,18 +15,26 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any, ClassVar
 
-from brain import commands
-from brain.store import Item
-from fleet.apps import live_monitoring, one_off, readiness, relapses, release, replicas
-from fleet.apps._release_states import broken_by
-from fleet.apps.failure_logs import FAILURE_LOGS
-from fleet.apps.parts import Seen, migrations_in
-from fleet.apps.records import APPS, RELEASES, AppRecord, Change, Contents, PathConversion, Phase, release_key
-from fleet.apps.remembered import REMEMBERED
-from fleet.backups import tasks
-from fleet.deploy.health import Run
-from fleet.ingress.pauses import PAUSES, Pause
-from fleet.records import (
+from argosy_core.rules.apps import one_off, replicas
+from argosy_core.rules.apps.parts import Seen, migrations_in
+from argosy_core.rules.apps.records import (
+    APPS,
+    RELEASES,
+    AppRecord,
+    Change,
+    Contents,
+    PathConversion,
+    Phase,
+    release_key,
+)
+from argosy_core.rules.apps.releases import live_monitoring, readiness, relapses, release
+from argosy_core.rules.apps.releases.failure_logs import FAILURE_LOGS
+from argosy_core.rules.apps.releases.states import broken_by
+from argosy_core.rules.apps.remembered import REMEMBERED
+from argosy_core.rules.backups import tasks
+from argosy_core.rules.deploy.health import Run
+from argosy_core.rules.ingress.pauses import PAUSES, Pause
+from argosy_core.rules.records import (
     ALIVE,
     DONE,
     PLACES,
@@ -43,9 +51,11 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.unitfile import names, parser
-from fleet.volumes import operations
-from kernel._defects import report_if_defect, suppress_and_report
+from argosy_core.rules.unitfile import names, parser
+from argosy_core.rules.volumes import operations
+from argosy_core.store import commands
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect, suppress_and_report
 from transport.router import Router
 
 from ...ports import Ports
@@ -54,10 +64,10 @@ from ..indexed import IndexedActor
 from ..leader_actor import Round, Transaction
 from ..scheduling.scheduler import Stranded, Unplaced
 from . import backup_units
-from ._hanging_sites import HangingSites
 from .app_units import UnitStates, Verdicts, transaction
 from .failure_logs import RecentStates, keep_log
 from .fetches import Fetch, Fetches
+from .hanging_sites import HangingSites
 from .maintenance_pages import lagging_ingresses
 from .open_ports import OpenPorts
 

@@ -7,16 +7,16 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.deploy import _overlap, restart
-from fleet.deploy.census import Target
-from fleet.deploy.restart import RESTARTS, Group, Member, RestartRecord, Step
-from fleet.deploy.rollout import Policy
-from fleet.records import UNITS, UnitRecord, key_of
-from fleet.scheduling import dependencies
-from fleet.unitfile import names
+from argosy_core.rules.deploy import overlap, restart
+from argosy_core.rules.deploy.census import Target
+from argosy_core.rules.deploy.restart import RESTARTS, Group, Member, RestartRecord, Step
+from argosy_core.rules.deploy.rollout import Policy
+from argosy_core.rules.records import UNITS, UnitRecord, key_of
+from argosy_core.rules.scheduling.ordering import dependencies
+from argosy_core.rules.unitfile import names
+from argosy_core.store import commands
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 
 from ...stored_units import StoredUnits, dumped, template_of
 from ..leader_actor import Transaction
@@ -98,8 +98,8 @@ def _restarted(stored: StoredUnits, unit: str, starts_first: bool, state_of: Cal
     after = replace(before, run=before.run + 1)
     spec = stored.spec(unit) if starts_first else None
     if spec is None:
-        return _overlap.stopped_first(after)
-    return _overlap.started_first(before, after, state_of(unit).is_worth_keeping, spec.update.monitor)
+        return overlap.stopped_first(after)
+    return overlap.started_first(before, after, state_of(unit).is_worth_keeping, spec.update.monitor)
 
 
 def _returned(
@@ -108,7 +108,7 @@ def _returned(
     """Return the records in which the units whose new runs do not work keep their previous ones."""
     failed = (unit for unit in restarted if not state_of(unit).well and stored[unit].record.previous is not None)
     fitting = islice(failed, TXN_OPERATIONS_MAX - 1)
-    return {unit: _overlap.returned(stored[unit].record, is_well=False) for unit in fitting}
+    return {unit: overlap.returned(stored[unit].record, is_well=False) for unit in fitting}
 
 
 def _with_dependents(stored: StoredUnits, units: list[str]) -> list[str]:

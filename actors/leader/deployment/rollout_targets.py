@@ -6,7 +6,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from itertools import islice
 
-from fleet.deploy.census import Census, Target
+from argosy_core.rules.deploy.census import Census, Target
 
 from .fetches import FETCHES_MAX, Fetches
 

@@ -1,9 +1,9 @@
 """The actor that carries out rolling updates and rolling restarts of units. It is active only on the Raft leader.
 
 A rollout brings its *targets* to a new version of a unit file. The targets are the instances of a template, a single
-unit, or the machines of a global unit. The pure function ``step`` in ``fleet/deploy/rollout.py`` decides what to change
-next. This actor collects the state of the targets, and writes each decision in a transaction that fails if the same
-units have changed in the meantime. All progress is in the store, so the next leader can continue.
+unit, or the machines of a global unit. The pure function ``step`` in ``argosy_core/rules/deploy/rollout.py`` decides
+what to change next. This actor collects the state of the targets, and writes each decision in a transaction that fails
+if the same units have changed in the meantime. All progress is in the store, so the next leader can continue.
 """
 
 from __future__ import annotations
@@ -15,17 +15,14 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.apps.records import owner_of
-from fleet.deploy import _overlap, gates, health, rollout
-from fleet.deploy.census import Census, Target
-from fleet.deploy.migrations import Migrations
-from fleet.deploy.restart import RESTARTS, RestartRecord
-from fleet.deploy.rollout import surge_names
-from fleet.ingress.pauses import PAUSES, Pause
-from fleet.records import (
+from argosy_core.rules.apps.records import owner_of
+from argosy_core.rules.deploy import gates, health, overlap, rollout
+from argosy_core.rules.deploy.census import Census, Target
+from argosy_core.rules.deploy.migrations import Migrations
+from argosy_core.rules.deploy.restart import RESTARTS, RestartRecord
+from argosy_core.rules.deploy.rollout import surge_names
+from argosy_core.rules.ingress.pauses import PAUSES, Pause
+from argosy_core.rules.records import (
     ALIVE,
     DONE,
     PLACES,
@@ -49,8 +46,11 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.unitfile import names
-from kernel._defects import report_if_defect
+from argosy_core.rules.unitfile import names
+from argosy_core.store import commands
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 from transport.router import Router
 
 from ...ports import Ports
@@ -447,12 +447,12 @@ class Rollouts(IndexedActor):
             updated = replace(before, hash=step.version, content=contents[step.version], run=run)
             target = self._targets[name].census[unit]
             if before.previous is not None and before.previous.hash == step.version:
-                updated = _overlap.returned(before, target.well)
+                updated = overlap.returned(before, target.well)
             elif record.keeps_previous:
                 is_kept = target.is_worth_keeping and before.desired is Desired.LAUNCHED  # A stopped unit is well.
-                updated = _overlap.started_first(before, updated, is_kept, rollout.trial_time(record))
+                updated = overlap.started_first(before, updated, is_kept, rollout.trial_time(record))
             elif before.trial is not None:
-                updated = _overlap.stopped_first(updated)
+                updated = overlap.stopped_first(updated)
             guards, edits = self._edit(unit, updated)
             if record.skips_old and step.version == record.old:  # A rollback does not run a completed job again.
                 edits.append(skip(unit, updated, now))

@@ -1,8 +1,8 @@
 """Brings the image of each service to the machine that would run it next, so that a move waits for no download.
 
-The scheduler says which machines those are (``successors.py``), and ``fleet/images/standby.py`` decides which of them
-fetch. This actor asks the machines, and stores who has each image, and which units of a drain must still wait.
-The standby of an only voter gets the image of every unit, because a takeover may bring it all of them.
+The scheduler says which machines those are (``successors.py``), and ``argosy_core/rules/images/standby.py`` decides
+which of them fetch. This actor asks the machines, and stores who has each image, and which units of a drain must still
+wait. The standby of an only voter gets the image of every unit, because a takeover may bring it all of them.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item, Store
-from fleet.apps.records import APPS
-from fleet.cluster._standby import heirs
-from fleet.images.holders import HOLDERS, ImageHolders
-from fleet.images.standby import RETRY_S_MAX, Need, Purpose, Standby, with_images
-from fleet.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.cluster.standby import heirs
+from argosy_core.rules.images.holders import HOLDERS, ImageHolders
+from argosy_core.rules.images.standby import RETRY_S_MAX, Need, Purpose, Standby, with_images
+from argosy_core.rules.records import ALIVE, MACHINES, ORDERS, MachineRecord, key_of, name_in
+from argosy_core.store import commands
+from argosy_core.store.store import Item, Store
 from kernel.actor import Ref
 from transport.router import Router
 

@@ -8,11 +8,11 @@ from enum import Enum, auto
 
 import msgspec
 
-from fleet.images.port import LocalImage
-from fleet.images.standby import Need
-from fleet.records import SECRETS, key_of
-from fleet.unitfile import secrets
-from kernel._defects import report_if_defect
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.images.standby import Need
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.rules.unitfile import secrets
+from kernel.defects import report_if_defect
 from kernel.errors import StillPulling, code_of
 from transport.router import Router
 

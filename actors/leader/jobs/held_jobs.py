@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.records import Desired
-from fleet.scheduling import dependencies
-from fleet.unitfile import parser
+from argosy_core.rules.records import Desired
+from argosy_core.rules.scheduling.ordering import dependencies
+from argosy_core.rules.unitfile import parser
 
 from ...stored_units import StoredUnits
 

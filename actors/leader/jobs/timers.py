@@ -12,14 +12,25 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.store import Item
-from fleet.backups._retries import retry_at
-from fleet.records import STATES, TIMERS, UNITS, Desired, StateRecord, TimerRecord, UnitRecord, key_of, name_in
-from fleet.troubles.overdue_backups import REBOOT_WAIT_S, is_backup
-from fleet.unitfile import parser, timer
-from fleet.unitfile.timer import Target, TimerSpec
+from argosy_core.rules.backups.retries import retry_at
+from argosy_core.rules.records import (
+    STATES,
+    TIMERS,
+    UNITS,
+    Desired,
+    StateRecord,
+    TimerRecord,
+    UnitRecord,
+    key_of,
+    name_in,
+)
+from argosy_core.rules.troubles.data.overdue_backups import REBOOT_WAIT_S, is_backup
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.timers import timer
+from argosy_core.rules.unitfile.timers.timer import Target, TimerSpec
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.store import Item
 
 from ...images.messages import UNAVAILABLE
 from ...ports import Ports

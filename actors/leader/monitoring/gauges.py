@@ -9,11 +9,11 @@ import logging
 import math
 from collections.abc import Iterator
 
-from kernel._defects import report_if_defect
 from kernel.actor import Actor, handles
+from kernel.defects import report_if_defect
 from metrics.sample import Sample
 
-from ...operator.verbs import metrics as metrics_verbs
+from ...operator.verbs.monitoring import metrics as metrics_verbs
 from ...replica.messages import LeaderChanged
 
 logger = logging.getLogger("argosy.metrics")

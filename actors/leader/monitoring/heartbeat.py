@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar
 
-from brain.store import Item
-from fleet.notify.heartbeat import BEAT_S, HEARTBEAT, Heartbeat, HeartbeatStatus, State
-from fleet.notify.port import Outcome, Sender
-from kernel._defects import report_if_defect
+from argosy_core.rules.notify.heartbeat import BEAT_S, HEARTBEAT, Heartbeat, HeartbeatStatus, State
+from argosy_core.rules.notify.port import Outcome, Sender
+from argosy_core.store.store import Item
 from kernel.actor import handles
+from kernel.defects import report_if_defect
 from kernel.errors import Missing
 
 from ...notify_urls import read_heartbeat_url

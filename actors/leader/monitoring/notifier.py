@@ -1,8 +1,8 @@
 """The notifier: turns the cluster's troubles into notices, and delivers them to each target, on the Raft leader.
 
-``fleet/notify/`` decides what is due.  A notice is stored before it is sent, and so is the beginning of each attempt.
-The same look at the troubles feeds the gauge of problems, and tells the heartbeat that they would be reported.  Without
-a target, a scraper or a heartbeat, this actor only mirrors an empty range.
+``argosy_core/rules/notify/`` decides what is due.  A notice is stored before it is sent, and so is the beginning of
+each attempt. The same look at the troubles feeds the gauge of problems, and tells the heartbeat that they would be
+reported.  Without a target, a scraper or a heartbeat, this actor only mirrors an empty range.
 """
 
 from __future__ import annotations
@@ -16,15 +16,12 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Item, Store
-from fleet.notify import delivery
-from fleet.notify.damping import Damper, Departures
-from fleet.notify.gauge import ProblemGauge
-from fleet.notify.patience import Patience
-from fleet.notify.port import SEND_S, Sender
-from fleet.notify.records import (
+from argosy_core.rules.notify import delivery
+from argosy_core.rules.notify.damping import Damper, Departures
+from argosy_core.rules.notify.gauge import ProblemGauge
+from argosy_core.rules.notify.patience import Patience
+from argosy_core.rules.notify.port import SEND_S, Sender
+from argosy_core.rules.notify.records import (
     NOTICES,
     NOTICES_MAX,
     NOTIFY,
@@ -39,15 +36,18 @@ from fleet.notify.records import (
     Waiting,
     notice_key,
 )
-from fleet.records import DONE, MACHINES, UNITS, JobEnd, MachineRecord, UnitRecord, key_of, name_in
-from fleet.troubles.trouble import Kind, Troubles
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import DONE, MACHINES, UNITS, JobEnd, MachineRecord, UnitRecord, key_of, name_in
+from argosy_core.rules.troubles.trouble import Kind, Troubles
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Item, Store
 from kernel.actor import handles
+from kernel.defects import report_if_defect
 from metrics.sample import Sample
 
 from ...backups.errors import with_restic_errors
 from ...notify_urls import send_to
-from ...operator.verbs import trouble as trouble_verbs
+from ...operator.verbs.monitoring import trouble as trouble_verbs
 from ...ports import Ports
 from ...replica.messages import Query
 from ..leader_actor import LeaderActor, Round

@@ -1,1 +1,1 @@
-"""The scheduler, its view and its phases. Begin with ``scheduler.py``, and then read ``_phases.py``."""
+"""The scheduler, its view and its phases. Begin with ``scheduler.py``, and then read ``phases.py``."""

@@ -11,15 +11,15 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Literal
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.kv import TXN_OPERATIONS_MAX
-from brain.store import Item
-from fleet.container._start_checks import served_by
-from fleet.ingress.pauses import PAUSES
-from fleet.records import ALIVE, PLACES, STATES, Move, PlaceRecord, PlannedMove, key_of, name_in
-from fleet.records.units import Relief, Sequel
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.container.start_checks import served_by
+from argosy_core.rules.ingress.pauses import PAUSES
+from argosy_core.rules.records import ALIVE, PLACES, STATES, Move, PlaceRecord, PlannedMove, key_of, name_in
+from argosy_core.rules.records.units import Relief, Sequel
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
+from argosy_core.store.store import Item
 
 from ..leader_actor import Transaction
 from . import pauses

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from brain.store import Item
-from fleet.records import PlannedMove, StateRecord
+from argosy_core.rules.records import PlannedMove, StateRecord
+from argosy_core.store.store import Item
 
 from .site_spares import with_site_spares
 from .successors import Forecast, forecast, holds_drain

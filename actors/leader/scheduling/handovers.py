@@ -10,11 +10,21 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Iterator
 from typing import NamedTuple
 
-from brain.store import Item
-from fleet.apps.one_off import held_databases
-from fleet.records import PLACES, STATES, UNITS, Desired, PlaceRecord, StateRecord, key_of, name_in, names_in
-from fleet.scheduling.members import Members, keep
-from fleet.volumes import writes
+from argosy_core.rules.apps.one_off import held_databases
+from argosy_core.rules.records import (
+    PLACES,
+    STATES,
+    UNITS,
+    Desired,
+    PlaceRecord,
+    StateRecord,
+    key_of,
+    name_in,
+    names_in,
+)
+from argosy_core.rules.scheduling.members import Members, keep
+from argosy_core.rules.volumes import writes
+from argosy_core.store.store import Item
 
 from ...stored_units import unit_record
 from .inventory import Items

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from brain.store import Item
-from fleet.records import PlaceRecord, UnitRecord
-from fleet.scheduling.dependencies import Hold
-from fleet.volumes.writes import beyond, written, written_by
+from argosy_core.rules.records import PlaceRecord, UnitRecord
+from argosy_core.rules.scheduling.ordering.dependencies import Hold
+from argosy_core.rules.volumes.writes import beyond, written, written_by
+from argosy_core.store.store import Item
 
 from .new_jobs import reboot_hold
 from .view import View

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.container.host_names import generate, is_generated
-from fleet.records import STATES, UNITS, StateRecord, key_of
-from fleet.records._sides import name_on_side
+from argosy_core.rules.container.host_names import generate, is_generated
+from argosy_core.rules.records import STATES, UNITS, StateRecord, key_of
+from argosy_core.rules.records.sides import name_on_side
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 
 from .decisions import Pass
 from .view import View

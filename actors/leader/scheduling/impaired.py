@@ -5,8 +5,8 @@ See docs/decisions/failover.md#a-machine-without-engine-or-storage.
 
 from __future__ import annotations
 
-from fleet.records import Desired
-from fleet.scheduling import impairments, placement
+from argosy_core.rules.records import Desired
+from argosy_core.rules.scheduling import impairments, placement
 
 from .decisions import Pass
 from .relocation import relocate

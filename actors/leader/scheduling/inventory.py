@@ -6,13 +6,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from sys import intern
 
-from brain.store import Item
-from fleet.apps.records import APPS, AppRecord
-from fleet.cluster.geography import DISTANCES, GEOGRAPHY
-from fleet.cluster.leases import LEASE_S
-from fleet.images.holders import HOLDERS
-from fleet.network.attachments import ADDRESSES_MAX
-from fleet.records import (
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.cluster.geography import DISTANCES, GEOGRAPHY
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.images.holders import HOLDERS
+from argosy_core.rules.network.attachments import ADDRESSES_MAX
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     MOVES,
@@ -31,12 +30,13 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.records.clearances import update_name
-from fleet.scheduling.members import keep
-from fleet.scheduling.placement import Candidate, Placements
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from fleet.unitfile.spec import UnitSpec
-from kernel.host_port import host_of, is_loopback
+from argosy_core.rules.records.clearances import update_name
+from argosy_core.rules.scheduling.members import keep
+from argosy_core.rules.scheduling.placement import Candidate, Placements
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store.store import Item
+from kernel.util.host_port import host_of, is_loopback
 
 from ...stored_geography import note_geography
 from ...stored_verdicts import verdict_on

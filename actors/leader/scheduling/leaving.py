@@ -6,24 +6,24 @@ import dataclasses
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.cluster.stalls import STALLS
-from fleet.ingress.records import UNIT as INGRESS_UNIT
-from fleet.records import REBALANCE, Desired, Drain, RebalancePlan
-from fleet.scheduling import impairments, placement
-from fleet.scheduling import volume_homes as homes
-from fleet.scheduling._ties import bound_addresses
-from fleet.storage.daemons import STORAGE_UNITS
-from fleet.unitfile.spec import UnitSpec
-from kernel.backoff import Backoff
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.ingress.records import UNIT as INGRESS_UNIT
+from argosy_core.rules.records import REBALANCE, Desired, Drain, RebalancePlan
+from argosy_core.rules.scheduling import impairments, placement
+from argosy_core.rules.scheduling import volume_homes as homes
+from argosy_core.rules.scheduling.ties import bound_addresses
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store import commands
+from argosy_core.store.store import Item
+from kernel.util.backoff import Backoff
 
 from . import pauses, sidecars
-from ._eviction import Eviction, Takes, Urgency, awaits_image, evict
-from ._starts_at_work import is_reboot_forced, starts_at_work
 from .decisions import Pass
+from .eviction import Eviction, Takes, Urgency, awaits_image, evict
 from .inventory import FAILED_THERE
 from .relations import awaited_job, must_linger
+from .starts_at_work import is_reboot_forced, starts_at_work
 from .view import View
 
 #: Reschedule= counts the failures within this time; the delay before a move doubles with each.

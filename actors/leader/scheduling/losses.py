@@ -6,17 +6,17 @@ import logging
 import math
 from collections.abc import Set as AbstractSet
 
-from brain import commands
-from brain.store import Item
-from fleet.cluster.failure_domains import Location, domains_of
-from fleet.cluster.leases import LEASE_S
-from fleet.records import MACHINES, AliveRecord, MachineRecord
-from fleet.scheduling import site_brake
-from fleet.scheduling.cold_start import ColdStart, Returns, RollCall
-from fleet.scheduling.impairments import Impairment, lacks_engine, lacks_storage
-from fleet.scheduling.obstacles import Obstacle, ObstacleKind, find_obstacle
-from fleet.scheduling.site_brake import BRAKE_RELEASE, BrakeRelease
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.cluster.failure_domains import Location, domains_of
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.records import MACHINES, AliveRecord, MachineRecord
+from argosy_core.rules.scheduling import site_brake
+from argosy_core.rules.scheduling.cold_start import ColdStart, Returns, RollCall
+from argosy_core.rules.scheduling.impairments import Impairment, lacks_engine, lacks_storage
+from argosy_core.rules.scheduling.obstacles import Obstacle, ObstacleKind, find_obstacle
+from argosy_core.rules.scheduling.site_brake import BRAKE_RELEASE, BrakeRelease
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 
 from ..leader_actor import Transaction
 from .view import View

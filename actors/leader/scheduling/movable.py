@@ -10,12 +10,11 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from brain import commands
-from fleet import claims, conflicts
-from fleet.cluster.grace import PAST_STALLS, PastStalls
-from fleet.conflicts import Conflict, Kind, Request
-from fleet.deploy.arrivals import Arrival
-from fleet.records import (
+from argosy_core.rules import claims, conflicts
+from argosy_core.rules.cluster.grace import PAST_STALLS, PastStalls
+from argosy_core.rules.conflicts import Conflict, Kind, Request
+from argosy_core.rules.deploy.arrivals import Arrival
+from argosy_core.rules.records import (
     ALIVE,
     LAST_VOLUME_OPERATION,
     VOLUME_OPERATIONS,
@@ -25,13 +24,14 @@ from fleet.records import (
     VolumePhase,
     key_of,
 )
-from fleet.scheduling import movable_volumes as movable
-from fleet.scheduling import placement
-from fleet.scheduling.criteria import FAILOVER
-from fleet.scheduling.placement import Candidate
-from fleet.unitfile.container.section import named_volumes
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import loss, old_copies
+from argosy_core.rules.scheduling import movable_volumes as movable
+from argosy_core.rules.scheduling import placement
+from argosy_core.rules.scheduling.criteria import FAILOVER
+from argosy_core.rules.scheduling.placement import Candidate
+from argosy_core.rules.unitfile.container.section import named_volumes
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import loss, old_copies
+from argosy_core.store import commands
 
 from .decisions import Pass
 from .view import View

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from brain.store import Item
-from fleet.apps import data_jobs as activity
-from fleet.apps.data_jobs import is_backup
-from fleet.apps.records import APPS, AppRecord
-from fleet.records import MACHINES, ORDERS, VOLUMES, MachineRecord, PlaceRecord, key_of, name_in, names_in
-from fleet.scheduling.dependencies import Hold
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.apps import data_jobs as activity
+from argosy_core.rules.apps.data_jobs import is_backup
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.records import MACHINES, ORDERS, VOLUMES, MachineRecord, PlaceRecord, key_of, name_in, names_in
+from argosy_core.rules.scheduling.ordering.dependencies import Hold
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store.store import Item
 
 from ...replica.window import scan
 from .view import View

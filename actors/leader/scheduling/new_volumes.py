@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from brain import commands
-from brain.commands import Compare
-from brain.store import prefix_end
-from fleet.apps import storage_choices as choices
-from fleet.records import key_of
-from fleet.storage.cluster import CLUSTER, StorageCluster
-from fleet.storage.snapshots import SNAPSHOTS, Snapshots
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume, creation_refusal, new_volume
-from fleet.unitfile.spec import UnitSpec
-from fleet.unitfile.volume_storage import VolumeStorage
-from fleet.volumes.usage import Volumes
+from argosy_core.rules.apps.data import storage_choices as choices
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.cluster import CLUSTER, StorageCluster
+from argosy_core.rules.storage.snapshots import SNAPSHOTS, Snapshots
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume, creation_refusal, new_volume
+from argosy_core.rules.unitfile.directives.volume_storage import VolumeStorage
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes.usage import Volumes
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare
+from argosy_core.store.store import prefix_end
 
 from .inventory import Items
 

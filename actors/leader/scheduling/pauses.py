@@ -8,27 +8,36 @@ from ipaddress import ip_address
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from fleet.apps.records import APPS, AppRecord, Deployment, Phase, Progress, Stage
-from fleet.apps.release_history import may_change_services
-from fleet.apps.restore_record import RESTORES, RestoreRecord
-from fleet.deploy._overlap import in_front
-from fleet.ingress._holds import extension_of, finish_of, hold_of
-from fleet.ingress.floating import peer_host
-from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause, under_other_name
-from fleet.ingress.proxy import HOLD_S
-from fleet.ingress.records import ROUTES, RouteRecord
-from fleet.records import MACHINES, ORDERS, Desired, MachineRecord, PlaceRecord, StateRecord, key_of, name_in
-from fleet.steering.dns import public_addresses
-from fleet.steering.records import HOLDER, Holder
-from fleet.unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
-from fleet.unitfile.spec import UnitSpec
-from fleet.withdrawal import CONFIRM_S_MAX
+from argosy_core.rules.apps.records import APPS, AppRecord, Deployment, Phase, Progress, Stage
+from argosy_core.rules.apps.releases.history import may_change_services
+from argosy_core.rules.apps.restore_record import RESTORES, RestoreRecord
+from argosy_core.rules.deploy.overlap import in_front
+from argosy_core.rules.ingress.floating import peer_host
+from argosy_core.rules.ingress.holds import extension_of, finish_of, hold_of
+from argosy_core.rules.ingress.pauses import IN_FLIGHT_S, PAUSES, Pause, under_other_name
+from argosy_core.rules.ingress.proxy import HOLD_S
+from argosy_core.rules.ingress.records import ROUTES, RouteRecord
+from argosy_core.rules.records import (
+    MACHINES,
+    ORDERS,
+    Desired,
+    MachineRecord,
+    PlaceRecord,
+    StateRecord,
+    key_of,
+    name_in,
+)
+from argosy_core.rules.steering.dns import public_addresses
+from argosy_core.rules.steering.records import HOLDER, Holder
+from argosy_core.rules.unitfile.ingress.route_options import NO_OPTIONS, RouteOptions
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.withdrawal import CONFIRM_S_MAX
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
 
 from ..leader_actor import Transaction
-from ._routes_needing import Need, clients_of, need_of, routed_clients, routed_units, service_name
 from .inventory import orders
+from .routes_needing import Need, clients_of, need_of, routed_clients, routed_units, service_name
 from .view import View
 
 #: Seconds that a service without a health check is given to open its port, if that cannot be seen.

@@ -16,28 +16,28 @@ run. The machine follows only the placement, so the scheduler delays a start or 
 3. It builds the record of the wanted run, which reports that decision and does not change it.
 
 Two fields of the record let a new run start before the old one stops. A *side* is one of the two slots in which one
-machine can run a unit; see ``fleet/records/_sides.py``. A *relief* is a second placement, on another machine, that
-replaces the first as soon as its run works; see ``_reliefs.py``.
+machine can run a unit; see ``argosy_core/rules/records/sides.py``. A *relief* is a second placement, on another
+machine, that replaces the first as soon as its run works; see ``reliefs.py``.
 """
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
-from brain.store import Item
-from fleet.deploy.arrivals import STEADY_S
-from fleet.records import Desired, PlaceRecord, UnitRecord
-from fleet.records.units import Relief
-from fleet.scheduling.dependencies import Hold
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import loss, partitions
+from argosy_core.rules.deploy.arrivals import STEADY_S
+from argosy_core.rules.records import Desired, PlaceRecord, UnitRecord
+from argosy_core.rules.records.units import Relief
+from argosy_core.rules.scheduling.ordering.dependencies import Hold
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import loss, partitions
+from argosy_core.store.store import Item
 
 from ...stored_units import dumped
 from . import sidecars
-from ._insights import insight_for
-from ._served import is_releasing, served_before
 from .holds import UNWANTED, Start, decide_start
+from .insights import insight_for
 from .relations import dependency_hold, may_withdraw, must_linger, outlasts_hold
+from .served import is_releasing, served_before
 from .view import View
 
 

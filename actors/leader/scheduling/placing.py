@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from brain import commands
-from fleet.cluster.grace import PAST_STALLS, PastStalls
-from fleet.ingress.floating import INGRESS_UNITS
-from fleet.records import DONE, MOVES, PlaceRecord, key_of
-from fleet.scheduling import impairments, placement
-from fleet.scheduling.criteria import FAILOVER, FIRST_START, Occasion, Outage
-from fleet.scheduling.placement import Candidate, Placements, matching
-from fleet.storage.daemons import STORAGE_UNITS
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.cluster.grace import PAST_STALLS, PastStalls
+from argosy_core.rules.ingress.floating import INGRESS_UNITS
+from argosy_core.rules.records import DONE, MOVES, PlaceRecord, key_of
+from argosy_core.rules.scheduling import impairments, placement
+from argosy_core.rules.scheduling.criteria import FAILOVER, FIRST_START, Occasion, Outage
+from argosy_core.rules.scheduling.placement import Candidate, Placements, matching
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store import commands
 
 from . import movable, replicated
-from ._eviction import Eviction, Urgency, evict
 from .decisions import Pass
+from .eviction import Eviction, Urgency, evict
 from .inventory import moves_of
 from .place_values import place_value
 from .relations import has_lost_its_work

@@ -6,14 +6,14 @@ import logging
 
 import msgspec
 
-from brain import commands
-from brain.commands import Compare, Operation
-from fleet.records import DONE, REACTED, UNITS, Desired, End, JobEnd, StateRecord, key_of, load_ends
-from fleet.records.units import Sequel, Trial
-from fleet.scheduling import dependencies
-from fleet.scheduling.dependencies import Phase
-from fleet.unitfile import syntax
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.records import DONE, REACTED, UNITS, Desired, End, JobEnd, StateRecord, key_of, load_ends
+from argosy_core.rules.records.units import Sequel, Trial
+from argosy_core.rules.scheduling.ordering import dependencies
+from argosy_core.rules.scheduling.ordering.dependencies import Phase
+from argosy_core.rules.unitfile import syntax
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
 
 from ...stored_units import start
 from .decisions import Pass

@@ -18,15 +18,15 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain.store import Item
-from fleet.apps._predecessors import only_jobs
-from fleet.apps.data_jobs import is_backup
-from fleet.apps.records import APPS, AppRecord
-from fleet.records import MOVES, Desired, PlaceRecord
-from fleet.scheduling import dependencies, start_order
-from fleet.scheduling.dependencies import Hold, Phase
-from fleet.scheduling.start_order import Instance
-from fleet.volumes.writes import beyond, written_by
+from argosy_core.rules.apps.data_jobs import is_backup
+from argosy_core.rules.apps.order.predecessors import only_jobs
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.records import MOVES, Desired, PlaceRecord
+from argosy_core.rules.scheduling.ordering import dependencies, start_order
+from argosy_core.rules.scheduling.ordering.dependencies import Hold, Phase
+from argosy_core.rules.scheduling.ordering.start_order import Instance
+from argosy_core.rules.volumes.writes import beyond, written_by
+from argosy_core.store.store import Item
 
 from . import sidecars
 from .inventory import moves_of

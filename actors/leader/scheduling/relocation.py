@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fleet.scheduling.placement import Candidate
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.scheduling.placement import Candidate
+from argosy_core.rules.unitfile.spec import UnitSpec
 
-from ._eviction import Eviction, Takes, Urgency, evict
 from .decisions import Pass, Reason
+from .eviction import Eviction, Takes, Urgency, evict
 
 
 def relocate(

@@ -7,16 +7,16 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from brain.kv import TXN_OPERATIONS_MAX
-from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUMES, key_of
-from fleet.scheduling import volume_homes as homes
-from fleet.scheduling.impairments import lacks_storage
-from fleet.scheduling.volume_homes import Group
-from fleet.storage.volumes import REPLICATED
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes.usage import asked_for
+from argosy_core.rules.records import ALIVE, LAST_VOLUME_OPERATION, VOLUMES, key_of
+from argosy_core.rules.scheduling import volume_homes as homes
+from argosy_core.rules.scheduling.impairments import lacks_storage
+from argosy_core.rules.scheduling.volume_homes import Group
+from argosy_core.rules.storage.volumes import REPLICATED
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes.usage import asked_for
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.kv import TXN_OPERATIONS_MAX
 
 from . import new_volumes
 from .decisions import Pass

@@ -6,16 +6,16 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from fleet.apps import data_jobs as activity
-from fleet.apps.data_jobs import is_backup
-from fleet.records import Desired, PlaceRecord
-from fleet.scheduling.dependencies import Phase
-from fleet.troubles._starts_at_work import describe_starts
-from fleet.volumes import operations
+from argosy_core.rules.apps import data_jobs as activity
+from argosy_core.rules.apps.data_jobs import is_backup
+from argosy_core.rules.records import Desired, PlaceRecord
+from argosy_core.rules.scheduling.ordering.dependencies import Phase
+from argosy_core.rules.troubles.applications.starts_at_work import describe_starts
+from argosy_core.rules.volumes import operations
 
-from ._starts_at_work import starts_at_work
 from .new_jobs import is_job, needs_of, running_release
 from .relations import awaited_job, phase_of
+from .starts_at_work import starts_at_work
 from .view import View
 
 

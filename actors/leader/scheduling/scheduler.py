@@ -1,9 +1,9 @@
 """The scheduler decides which machine each unit runs on.
 
-Every voter runs a scheduler and keeps its *view*, an index of the stored fleet, up to date (``_view_keeper.py``). Only
+Every voter runs a scheduler and keeps its *view*, an index of the stored fleet, up to date (``view_keeper.py``). Only
 the scheduler on the Raft leader acts. It works in *passes*: a pass compares the desired units with the stored machines,
 placements and states, and writes the placements that make them agree. This module decides when a pass runs and which
-units it examines; ``_phases.py`` has what it does with them.
+units it examines; ``phases.py`` has what it does with them.
 
 A pass decides from what is stored, not from events, so a missed event does no harm. It examines only the units that
 have changed, the units that depend on them, and the units that are waiting, so its cost does not grow with the fleet.
@@ -22,14 +22,13 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any, ClassVar, get_args
 
-from brain.store import Item
-from fleet.apps.records import APPS
-from fleet.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_large_fleet
-from fleet.cluster.stalls import STALLS
-from fleet.images.holders import HOLDERS
-from fleet.ingress.records import ROUTES
-from fleet.reach.records import REACH
-from fleet.records import (
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.cluster.leases import KEEP_ALIVE_S, KEEP_ALIVE_SHARE, LEASE_S, is_large_fleet
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.images.holders import HOLDERS
+from argosy_core.rules.ingress.records import ROUTES
+from argosy_core.rules.reach.records import REACH
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     MOVES,
@@ -44,33 +43,34 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.scheduling.backlog import Backlog
-from fleet.scheduling.cold_start import Returns
-from fleet.scheduling.obstacles import Obstacle
-from fleet.scheduling.unconfirmed import Unconfirmed
-from fleet.steering import records as steering
-from fleet.storage.volumes import REPLICATED
-from fleet.unitfile import parser
-from kernel._defects import report_if_defect
+from argosy_core.rules.scheduling.backlog import Backlog
+from argosy_core.rules.scheduling.cold_start import Returns
+from argosy_core.rules.scheduling.obstacles import Obstacle
+from argosy_core.rules.scheduling.unconfirmed import Unconfirmed
+from argosy_core.rules.steering import records as steering
+from argosy_core.rules.storage.volumes import REPLICATED
+from argosy_core.rules.unitfile import parser
+from argosy_core.store.store import Item
 from kernel.actor import Ref, Timer, handles
+from kernel.defects import report_if_defect
 from kernel.stats import Histogram
 from metrics.sample import Sample
 
 from ...ports import Ports
 from ...replica.messages import Silent, Unrenewed
 from ..leader_actor import NotWritten
-from ._insights import concerned_by, watched_in
-from ._phases import Phases, UpdatePhases
-from ._served import is_awaited
-from ._trials import is_on_trial
-from ._view_keeper import ViewKeeper
 from .decisions import Pass, Reason
 from .host_names import unrecorded_name
+from .insights import concerned_by, watched_in
 from .losses import Losses
+from .phases import Phases, UpdatePhases
 from .placing import is_stranded
+from .served import is_awaited
 from .starved import keeps_being_killed
 from .successors import Forecast, Successors
+from .trials import is_on_trial
 from .view import View
+from .view_keeper import ViewKeeper
 
 logger = logging.getLogger("argosy.scheduler")
 

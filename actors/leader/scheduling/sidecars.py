@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fleet import withdrawal
-from fleet.records import Desired
+from argosy_core.rules import withdrawal
+from argosy_core.rules.records import Desired
 
 from .view import View
 

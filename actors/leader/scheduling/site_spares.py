@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from itertools import islice
 
-from fleet.cluster.failure_domains import Location, domains_of
-from fleet.images.standby import SITE_MACHINES_MAX, SITE_UNITS_MAX, Need, Purpose
-from fleet.scheduling.footprints import service_of
-from fleet.scheduling.trial import Trial
+from argosy_core.rules.cluster.failure_domains import Location, domains_of
+from argosy_core.rules.images.standby import SITE_MACHINES_MAX, SITE_UNITS_MAX, Need, Purpose
+from argosy_core.rules.scheduling.footprints import service_of
+from argosy_core.rules.scheduling.trial import Trial
 
 from .successors import Forecast
 from .view import View

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from functools import partial
 
-from fleet.network.attachments import joins_bridge
-from fleet.scheduling._machine_condition import is_avoided
-from fleet.scheduling.placement import Candidate
-from fleet.unitfile.host_ports import fixed_ports
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import missing_paths
+from argosy_core.rules.network.attachments import joins_bridge
+from argosy_core.rules.scheduling.machine_condition import is_avoided
+from argosy_core.rules.scheduling.placement import Candidate
+from argosy_core.rules.unitfile.host_ports import fixed_ports
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import missing_paths
 
-from ._eviction import Eviction, Urgency, evict, has_unnamed_volumes
 from .decisions import Pass
+from .eviction import Eviction, Urgency, evict, has_unnamed_volumes
 from .view import View
 
 

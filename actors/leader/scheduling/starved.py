@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Set as AbstractSet
 
-from brain.store import Item
-from fleet.deploy.health import is_starved
-from fleet.records import Desired, StateRecord
-from fleet.scheduling.footprints import limit_of
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.deploy.health import is_starved
+from argosy_core.rules.records import Desired, StateRecord
+from argosy_core.rules.scheduling.footprints import limit_of
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store.store import Item
 
 from .decisions import Pass
 from .inventory import FAILED_THERE

@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import NamedTuple
 
-from fleet.images.standby import RETRY_S, Need, Purpose
-from fleet.records import Desired, PlannedMove
-from fleet.scheduling import movable_volumes as movable
-from fleet.scheduling import trial
-from fleet.scheduling import volume_homes as homes
-from fleet.scheduling.image_facts import movable_image
-from fleet.scheduling.placement import Candidate
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.images.standby import RETRY_S, Need, Purpose
+from argosy_core.rules.records import Desired, PlannedMove
+from argosy_core.rules.scheduling import movable_volumes as movable
+from argosy_core.rules.scheduling import trial
+from argosy_core.rules.scheduling import volume_homes as homes
+from argosy_core.rules.scheduling.image_facts import movable_image
+from argosy_core.rules.scheduling.placement import Candidate
+from argosy_core.rules.unitfile.spec import UnitSpec
 
-from ._eviction import Eviction, Takes, Urgency, evict, has_unnamed_volumes, image_to_fetch
 from .decisions import Pass
+from .eviction import Eviction, Takes, Urgency, evict, has_unnamed_volumes, image_to_fetch
 from .replicated import group_of
 from .view import View
 

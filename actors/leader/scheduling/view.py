@@ -9,13 +9,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.store import Item
-from fleet.apps.data_jobs import is_backup
-from fleet.deploy._overlap import in_front
-from fleet.ingress.floating import INGRESS_UNITS
-from fleet.records import (
+from argosy_core.rules.apps.data_jobs import is_backup
+from argosy_core.rules.deploy.overlap import in_front
+from argosy_core.rules.ingress.floating import INGRESS_UNITS
+from argosy_core.rules.records import (
     DONE,
     MOVES,
     ORDERS,
@@ -35,17 +32,20 @@ from fleet.records import (
     key_of,
     name_in,
 )
-from fleet.records.units import Sequel
-from fleet.scheduling._relief import machine_of_relief
-from fleet.scheduling.availability import Availability
-from fleet.scheduling.members import keep
-from fleet.storage.cluster import CLUSTER
-from fleet.storage.daemons import STORAGE_UNITS
-from fleet.storage.volumes import REPLICATED
-from fleet.unitfile import parser
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes.usage import UNIT_VOLUMES_MAX
-from fleet.volumes.writes import writes_to_memory
+from argosy_core.rules.records.units import Sequel
+from argosy_core.rules.scheduling.availability import Availability
+from argosy_core.rules.scheduling.members import keep
+from argosy_core.rules.scheduling.relief import machine_of_relief
+from argosy_core.rules.storage.cluster import CLUSTER
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from argosy_core.rules.storage.volumes import REPLICATED
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes.usage import UNIT_VOLUMES_MAX
+from argosy_core.rules.volumes.writes import writes_to_memory
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.store import Item
 
 from ...replica.window import scan
 from ...stored_units import template_of
@@ -192,7 +192,7 @@ class View(ViewIndex):
         return [(machine, unit, self.places[machine, unit]) for machine, unit in pairs]
 
     def machine_of_relief(self, unit: str) -> str:
-        """The machine on which a unit starts while it still runs on another; see ``_reliefs.py``."""
+        """The machine on which a unit starts while it still runs on another; see ``reliefs.py``."""
         machines = self.places.placed.get(unit, ())
         if len(machines) < 2 or unit in self.kinds.globals:
             return ""

@@ -18,14 +18,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain, islice
 
-from brain.store import Item
-from fleet.apps.records import APPS
-from fleet.cluster.geography import DISTANCES, GEOGRAPHY
-from fleet.cluster.stalls import STALLS
-from fleet.figures.estimates import Feed
-from fleet.images.holders import HOLDERS
-from fleet.reach.records import REACH
-from fleet.records import (
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.cluster.geography import DISTANCES, GEOGRAPHY
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.figures.estimates import Feed
+from argosy_core.rules.images.holders import HOLDERS
+from argosy_core.rules.reach.records import REACH
+from argosy_core.rules.records import (
     ALIVE,
     DONE,
     MACHINES,
@@ -45,13 +44,14 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.scheduling.departures import Departures
-from fleet.scheduling.dependency_index import DependencyIndex
-from fleet.scheduling.members import Members, keep
-from fleet.scheduling.specs import Specs
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from fleet.unitfile.host_ports import fixed_ports
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.scheduling.departures import Departures
+from argosy_core.rules.scheduling.members import Members, keep
+from argosy_core.rules.scheduling.ordering.dependency_index import DependencyIndex
+from argosy_core.rules.scheduling.specs import Specs
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume
+from argosy_core.rules.unitfile.host_ports import fixed_ports
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.store.store import Item
 
 from ...replica.window import scan
 from ...stored_geography import note_geography

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from brain import commands
-from fleet.records import STORAGE_ID, STORAGE_NAME, VOLUMES, VolumeCopy, key_of
-from fleet.storage.volumes import REPLICATED
+from argosy_core.rules.records import STORAGE_ID, STORAGE_NAME, VOLUMES, VolumeCopy, key_of
+from argosy_core.rules.storage.volumes import REPLICATED
+from argosy_core.store import commands
 
 from .decisions import Pass
 

@@ -1,6 +1,6 @@
 """The scheduler's phase that answers updaters: may a machine be drained, and do its services work elsewhere?
 
-An agent can read only its own orders, so the answer is stored there. See ``fleet/records/clearances.py``.
+An agent can read only its own orders, so the answer is stored there. See ``argosy_core/rules/records/clearances.py``.
 """
 
 from __future__ import annotations
@@ -12,24 +12,33 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from brain import commands
-from fleet.deploy.arrivals import Arrival, Condition, SecondTest
-from fleet.records import BY_UPDATER, ORDERS, ROLLOUTS_OF_RELEASES, Desired, Drain, Orders, ReleaseRollout, key_of
-from fleet.records.clearances import Clearance, Doubt, DrainRequest
-from fleet.records.machines import Quarantine
-from fleet.scheduling.placement import Candidate
-from fleet.troubles.report import some
-from fleet.updates.fitness import UNITS_MAX
+from argosy_core.rules.deploy.arrivals import Arrival, Condition, SecondTest
+from argosy_core.rules.records import (
+    BY_UPDATER,
+    ORDERS,
+    ROLLOUTS_OF_RELEASES,
+    Desired,
+    Drain,
+    Orders,
+    ReleaseRollout,
+    key_of,
+)
+from argosy_core.rules.records.clearances import Clearance, Doubt, DrainRequest
+from argosy_core.rules.records.machines import Quarantine
+from argosy_core.rules.scheduling.placement import Candidate
+from argosy_core.rules.troubles.report import some
+from argosy_core.rules.updates.fitness import UNITS_MAX
+from argosy_core.store import commands
 
-from ..scheduling._arrivals import describe_arrival
-from ..scheduling._eviction import Eviction, Urgency, evict, has_unnamed_volumes
-from ..scheduling._starts_at_work import is_reboot_forced
+from ..scheduling.arrivals import describe_arrival
 from ..scheduling.decisions import Pass
+from ..scheduling.eviction import Eviction, Urgency, evict, has_unnamed_volumes
 from ..scheduling.new_jobs import awaited_reboot, is_job, reboot_hold
 from ..scheduling.running_work import RunningWork, offered_by
+from ..scheduling.starts_at_work import is_reboot_forced
 from ..scheduling.successors import drain_targets
 from ..scheduling.view import View
-from . import _doubts
+from . import doubts as doubts_module
 
 logger = logging.getLogger("argosy.scheduler")
 
@@ -64,14 +73,16 @@ class Clearances:
     def _review(self, turn: Pass, machine: str, order: Orders, work: RunningWork, now: float) -> None:
         view = turn.view
         drain = order.drain if order.drain is not None and order.drain.by == BY_UPDATER else None
-        clearance = replace(_with_work(view, machine, order, work), doubts=dict(_doubts.open_doubts(view, order)))
+        clearance = replace(_with_work(view, machine, order, work), doubts=dict(doubts_module.open_doubts(view, order)))
         if drain is not None and order.request and drain.since != clearance.drain_since and not clearance.work:
             clearance = replace(
                 clearance, drain_since=drain.since, services=_listed(view, machine, order, clearance), passed=()
             )
             self._tests.pop(machine, None)
 
-        services = [unit for unit, file_hash in clearance.services.items() if _doubts.is_wanted(view, unit, file_hash)]
+        services = [
+            unit for unit, file_hash in clearance.services.items() if doubts_module.is_wanted(view, unit, file_hash)
+        ]
         tested = [unit for unit in services if _has_left(view, unit, machine) or view.machine_of_relief(unit)]
         arrivals = [_arrival(view, unit, machine, clearance) for unit in tested]
         leaving = [unit for unit in services if (machine, unit) not in view.places and unit not in tested]
@@ -126,12 +137,12 @@ class Clearances:
         for arrival in passed:
             doubt = doubts.pop(arrival.unit, None)
             if doubt is not None and doubt.witness == arrival.machine:
-                return _doubts.convict(order, doubt)
+                return doubts_module.convict(order, doubt)
         order = replace(order, clearance=replace(clearance, doubts=doubts))
         if clearance.services:
             return order
-        returned, failed = self._judge(view, machine, _doubts.returns_to(view, machine, clearance), (), now)
-        return _doubts.settle(view, machine, order, returned, failed)
+        returned, failed = self._judge(view, machine, doubts_module.returns_to(view, machine, clearance), (), now)
+        return doubts_module.settle(view, machine, order, returned, failed)
 
 
 def _is_at_rest(order: Orders) -> bool:
@@ -221,7 +232,7 @@ def _arrival(view: View, unit: str, machine: str, clearance: Clearance) -> Arriv
     arrival = describe_arrival(view, unit)._replace(is_relief=(machine, unit) in view.places)
     doubt = clearance.doubts.get(unit)
     is_on_witness = doubt is not None and doubt.witness == arrival.machine
-    return _doubts.with_patience(arrival) if is_on_witness else arrival
+    return doubts_module.with_patience(arrival) if is_on_witness else arrival
 
 
 def _has_left(view: View, unit: str, machine: str) -> bool:
@@ -254,8 +265,8 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
             doubts = _new_doubts(view, machine, recalled, failures, on_updated)
             clearance = replace(clearance, doubts=order.clearance.doubts | doubts)
         else:
-            order = _doubts.with_failed_turn(order, why, {failure.machine for failure in on_updated})
-    order = replace(_doubts.without_drain(order), clearance=clearance)
+            order = doubts_module.with_failed_turn(order, why, {failure.machine for failure in on_updated})
+    order = replace(doubts_module.without_drain(order), clearance=clearance)
     guards = [view.unchanged(ORDERS, machine)]
     changes = [commands.put(key_of(ORDERS, machine), order.dump())]
     item = view.kept(ROLLOUTS_OF_RELEASES, request.channel)
@@ -275,7 +286,7 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
 
 def _is_updated(view: View, machine: str, request: DrainRequest) -> bool:
     if request.round:
-        return _doubts.is_changed(view, machine, request.round)
+        return doubts_module.is_changed(view, machine, request.round)
     return request.update in view.placements.machines[machine].updates
 
 

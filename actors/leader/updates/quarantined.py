@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.records import Desired
-from fleet.scheduling._machine_condition import is_sound
-from fleet.updates.probes import MachineProbe
+from argosy_core.rules.records import Desired
+from argosy_core.rules.scheduling.machine_condition import is_sound
+from argosy_core.rules.updates.probes import MachineProbe
 
 from ..scheduling.decisions import Pass
 from ..scheduling.new_jobs import is_service

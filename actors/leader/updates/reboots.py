@@ -1,4 +1,7 @@
-"""Gives machines their turns in a round of reboots or security updates; ``fleet/updates/rounds.py`` decides."""
+"""Gives machines their turns in a round of reboots or security updates.
+
+``argosy_core/rules/updates/rounds.py`` decides.
+"""
 
 from __future__ import annotations
 
@@ -8,22 +11,32 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.records import ALIVE, MACHINES, ORDERS, UPDATE_POLICY, MachineRecord, Orders, Turn, key_of, name_in
-from fleet.updates import quarantines, rounds
-from fleet.updates._soak import ServiceSighting
-from fleet.updates.order import canary_first
-from fleet.updates.policy import Policy
-from fleet.updates.rounds import ROUND, Cluster, RebootRound
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import (
+    ALIVE,
+    MACHINES,
+    ORDERS,
+    UPDATE_POLICY,
+    MachineRecord,
+    Orders,
+    Turn,
+    key_of,
+    name_in,
+)
+from argosy_core.rules.updates import quarantines, rounds
+from argosy_core.rules.updates.order import canary_first
+from argosy_core.rules.updates.policy import Policy
+from argosy_core.rules.updates.rounds import ROUND, Cluster, RebootRound
+from argosy_core.rules.updates.soak import ServiceSighting
+from argosy_core.store import commands
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 
 from ...images.messages import UNAVAILABLE
 from ...operator.verbs.machine import REBOOT_OUTAGE_HERE
 from ..leader_actor import LeaderActor, Round
 from ..scheduling.inventory import orders
 from ..scheduling.running_work import InterruptedWork
-from ._canaries import CanaryServices
+from .canaries import CanaryServices
 from .standings import ask_standings
 
 logger = logging.getLogger("argosy.leader")

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from fleet.updates._soak import ServiceSighting
-from fleet.updates.order import Standing
-from fleet.updates.rounds import ROUND
+from argosy_core.rules.updates.order import Standing
+from argosy_core.rules.updates.rounds import ROUND
+from argosy_core.rules.updates.soak import ServiceSighting
 from kernel.actor import handles
 
-from ..scheduling._phases import UpdatePhases
 from ..scheduling.decisions import Pass
+from ..scheduling.phases import UpdatePhases
 from ..scheduling.scheduler import CoreScheduler
-from ._canaries import CanaryServices, serve_soak, sightings
+from .canaries import CanaryServices, serve_soak, sightings
 from .clearances import Clearances, divert_jobs
 from .quarantined import leave_quarantined
 from .standings import Standings, standings

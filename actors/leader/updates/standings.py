@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from heapq import nsmallest
 
-from fleet.records import Desired
-from fleet.scheduling._machine_condition import takes_databases
-from fleet.unitfile.spec import UnitSpec
-from fleet.updates.order import Burden, Standing
-from fleet.volumes import databases
+from argosy_core.rules.records import Desired
+from argosy_core.rules.scheduling.machine_condition import takes_databases
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.updates.order import Burden, Standing
+from argosy_core.rules.volumes import databases
 from kernel.actor import Actor
 
 from ...images.messages import UNAVAILABLE

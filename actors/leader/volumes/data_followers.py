@@ -1,6 +1,6 @@
 """Lets services follow their data to a distant site, on the Raft leader.
 
-The control actor chooses the moves; see ``actors/operator/commands/machine/following.py``. This actor has the targets
+The control actor chooses the moves; see ``argosy/control/handlers/machine/following.py``. This actor has the targets
 fetch the images first, so that no service is stopped for a download, or for one that fails.
 """
 
@@ -10,10 +10,10 @@ import logging
 
 import msgspec
 
-from fleet.cluster.geography import DISTANCES
-from fleet.images.standby import Need, Purpose
-from kernel._defects import report_if_defect
+from argosy_core.rules.cluster.geography import DISTANCES
+from argosy_core.rules.images.standby import Need, Purpose
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 from transport.router import Router
 
 from ...operator.verbs.distances import FOLLOW_HERE, Follower

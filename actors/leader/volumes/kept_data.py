@@ -5,15 +5,15 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 
-from brain import commands
-from brain.store import Store
-from fleet.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
-from fleet.volumes import kept
-from fleet.volumes.kept import RECLAIMED, Kept, Reclaimed, Reclamation
-from fleet.wording import format_size
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import ALIVE, LAST_VOLUME_OPERATION, VOLUME_OPERATIONS, VolumeOperation, key_of
+from argosy_core.rules.volumes import kept
+from argosy_core.rules.volumes.kept import RECLAIMED, Kept, Reclaimed, Reclamation
+from argosy_core.rules.wording import format_size
+from argosy_core.store import commands
+from argosy_core.store.store import Store
+from kernel.defects import report_if_defect
 from kernel.errors import code_of
-from kernel.ports import VolumeError
+from kernel.ports.protocols import VolumeError
 
 from ...replica.messages import Query
 from ...volume_worker import Inspection, Workers

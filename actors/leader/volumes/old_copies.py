@@ -6,15 +6,15 @@ import logging
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.records import ALIVE, VOLUMES, VolumeCopy, key_of, names_in
-from fleet.volumes import old_copies
-from kernel._defects import report_if_defect
+from argosy_core.rules.records import ALIVE, VOLUMES, VolumeCopy, key_of, names_in
+from argosy_core.rules.volumes import old_copies
+from argosy_core.store import commands
+from argosy_core.store.store import Item
+from kernel.defects import report_if_defect
 from kernel.errors import code_of
 
-from ..._volume_steps import Progress, Step
 from ...replica.messages import Query
+from ...volume_steps import Progress, Step
 from ...volume_worker import NotNow, TakeTicket, Workers
 from ..leader_actor import WRITE_S, LeaderActor
 from .volume_work import ANSWER_S

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from fleet.apps import volume_conversions as conversions
-from fleet.records import VolumeOperation, VolumePhase
-from fleet.volumes.operations import Work, copies_path
-from kernel.ports import Room
+from argosy_core.rules.apps.data import volume_conversions as conversions
+from argosy_core.rules.records import VolumeOperation, VolumePhase
+from argosy_core.rules.volumes.operations import Work, copies_path
+from kernel.ports.protocols import Room
 
-from ..._volume_steps import Action, Progress
+from ...volume_steps import Action, Progress
 from .volume_work import VolumeWork
 
 

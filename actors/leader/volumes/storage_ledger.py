@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from brain import commands
-from brain.commands import Compare, Operation
-from brain.store import Item, Store, prefix_end
-from fleet.records import ALIVE, MACHINES, MachineRecord, Record, key_of, name_in
-from fleet.storage.cluster import CLUSTER, StorageCluster
-from fleet.storage.ledger import Ledger
-from fleet.storage.snapshots import SNAPSHOTS, Snapshots
-from fleet.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
+from argosy_core.rules.records import ALIVE, MACHINES, MachineRecord, Record, key_of, name_in
+from argosy_core.rules.storage.cluster import CLUSTER, StorageCluster
+from argosy_core.rules.storage.ledger import Ledger
+from argosy_core.rules.storage.snapshots import SNAPSHOTS, Snapshots
+from argosy_core.rules.storage.volumes import CLIENTS, REPLICATED, USAGE, ReplicatedVolume, VolumeUsage
+from argosy_core.store import commands
+from argosy_core.store.commands import Compare, Operation
+from argosy_core.store.store import Item, Store, prefix_end
 
 
 class StoredLedger(NamedTuple):

@@ -3,7 +3,7 @@
 For each unfinished operation it repeats these steps:
 
 1. Read the operation and its facts, with the confirmation of a quorum.
-2. Let ``fleet/volumes/operations.py`` decide what is next. That module describes the phases.
+2. Let ``argosy_core/rules/volumes/operations.py`` decide what is next. That module describes the phases.
 3. If that is work, have the machines do it (``volume_work.py``), and then check that it is still due.
 4. Store the outcome, provided that the records have not changed and this host still leads.
 
@@ -21,10 +21,8 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.store import Item
-from fleet.apps import volume_conversions as conversions
-from fleet.records import (
+from argosy_core.rules.apps.data import volume_conversions as conversions
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     VOLUME_OPERATIONS,
@@ -35,13 +33,15 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.volumes import kept, operations
-from fleet.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
-from fleet.volumes.usage import is_awaited
-from kernel._defects import report_if_defect
+from argosy_core.rules.volumes import kept, operations
+from argosy_core.rules.volumes.operations import KEPT_MAX, KEPT_S, Update, Work
+from argosy_core.rules.volumes.usage import is_awaited
+from argosy_core.store import commands
+from argosy_core.store.store import Item
 from kernel.actor import Ref
+from kernel.defects import report_if_defect
 from kernel.errors import ExpectedError, Missing
-from kernel.ports import VolumeError
+from kernel.ports.protocols import VolumeError
 from kernel.task import Resume
 from transport.router import Router
 

@@ -6,16 +6,13 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from brain import commands
-from brain.commands import Operation
-from brain.store import Item, Store, prefix_end
-from fleet.apps import partial_restores
-from fleet.apps import volume_conversions as conversions
-from fleet.apps.records import APPS, AppRecord
-from fleet.apps.restore_record import RESTORES, RestoreRecord
-from fleet.backups import volume_backups as backups
-from fleet.deploy.stops import long_grace_periods
-from fleet.records import (
+from argosy_core.rules.apps.data import partial_restores
+from argosy_core.rules.apps.data import volume_conversions as conversions
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.apps.restore_record import RESTORES, RestoreRecord
+from argosy_core.rules.backups import volume_backups as backups
+from argosy_core.rules.deploy.stops import long_grace_periods
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     PLACES,
@@ -34,11 +31,14 @@ from fleet.records import (
     name_in,
     names_in,
 )
-from fleet.storage.ledger import Ledger
-from fleet.storage.snapshots import SNAPSHOTS, Snapshots
-from fleet.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume
-from fleet.unitfile import parser
-from fleet.volumes.operations import Facts, Update, holds
+from argosy_core.rules.storage.ledger import Ledger
+from argosy_core.rules.storage.snapshots import SNAPSHOTS, Snapshots
+from argosy_core.rules.storage.volumes import CLIENTS, USAGE, Clients, ReplicatedVolume
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.volumes.operations import Facts, Update, holds
+from argosy_core.store import commands
+from argosy_core.store.commands import Operation
+from argosy_core.store.store import Item, Store, prefix_end
 
 from ..leader_actor import Transaction
 from . import storage_ledger

@@ -11,23 +11,23 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from fleet.apps import volume_conversions as conversions
-from fleet.backups import volume_backups as backups
-from fleet.records import VolumeOperation, VolumePhase
-from fleet.storage.ledger import Ledger
-from fleet.volumes import _emptying, kept
-from fleet.volumes.operations import Work, adopts_copy, is_in_place
-from fleet.wording import format_size
-from kernel._defects import report_if_defect
-from kernel.backups import Repository, Snapshot
+from argosy_core.rules.apps.data import volume_conversions as conversions
+from argosy_core.rules.backups import volume_backups as backups
+from argosy_core.rules.records import VolumeOperation, VolumePhase
+from argosy_core.rules.storage.ledger import Ledger
+from argosy_core.rules.volumes import emptying, kept
+from argosy_core.rules.volumes.operations import Work, adopts_copy, is_in_place
+from argosy_core.rules.wording import format_size
+from kernel.defects import report_if_defect
 from kernel.errors import code_of
-from kernel.ports import Room, VolumeError
-from kernel.replicated import Stored
+from kernel.ports.backups import Repository, Snapshot
+from kernel.ports.protocols import Room, VolumeError
+from kernel.ports.replicated import Stored
 
-from ..._volume_steps import Action, Mounted, Progress, Step
 from ...blobs import transfer
 from ...blobs.pieces import Piece
 from ...images.messages import UNAVAILABLE
+from ...volume_steps import Action, Mounted, Progress, Step
 from ...volume_worker import POLL_S, ROOM_S, MakeRoom, TakeTicket, Workers
 
 #: Seconds to wait for a machine's answer.
@@ -103,14 +103,14 @@ class VolumeWork:
             action: Action = "adopt" if adopts_copy(operation) else "fetch"
             await self._step(operation.target, volume, "duplicate" if operation.copy_of else action)
         except VolumeError as error:
-            if _emptying.is_about_room(str(error)):
+            if emptying.is_about_room(str(error)):
                 raise VolumeError(f"{error}{self._advice()}") from None
             raise
 
     def _advice(self) -> str:
         """Return the end of an error for lack of room, which names ``--in-place`` if that suits the operation."""
         operation = self._operation
-        return _emptying.ADVICE if operation.repository and is_in_place(operation) and not operation.stored else ""
+        return emptying.ADVICE if operation.repository and is_in_place(operation) and not operation.stored else ""
 
     async def open_import(self) -> str:
         """Open the stream of an import on the target; returns its ticket."""
@@ -185,7 +185,7 @@ class VolumeWork:
         needed = max(operation.total_bytes, way_back_bytes)
         await self._make_room(operation.volume, needed + operation.promised_bytes - freed)
         space = (await self._workers.inspect(operation.target, operation.volume)).space
-        if problem := _emptying.lack_of_room(operation, freed, space.free, way_back_bytes):
+        if problem := emptying.lack_of_room(operation, freed, space.free, way_back_bytes):
             raise VolumeError(problem)
         return freed
 
@@ -199,8 +199,8 @@ class VolumeWork:
         if operation.saves:
             saved = await self._step(operation.target, operation.volume, "save")
             if saved.warning:
-                raise VolumeError(_emptying.about_failed_backup(saved.warning))
-            way_back = way_back or _emptying.way_back(operation, saved.snapshot)
+                raise VolumeError(emptying.about_failed_backup(saved.warning))
+            way_back = way_back or emptying.way_back(operation, saved.snapshot)
         await self._step(operation.target, operation.volume, "hold")  # A deletion may have begun before the first.
         await self._require_room(saved.size)  # The repository may be on the same disk.
         return replace(operation, way_back=way_back, notes=(*operation.notes, way_back))
@@ -212,7 +212,7 @@ class VolumeWork:
         try:
             prepared = await self._step(operation.target, volume, "prepare", room)
         except VolumeError as error:
-            if advice and (_emptying.is_about_room(str(error)) or await self._lacks_room(volume, room)):
+            if advice and (emptying.is_about_room(str(error)) or await self._lacks_room(volume, room)):
                 raise VolumeError(f"{error}{advice}") from None
             raise
         needed = room.size - prepared.size  # A warm copy has the rest.

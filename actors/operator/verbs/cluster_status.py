@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.operation_row import Operation
-from fleet.records.updates import Drift
+from argosy_core.rules.operation_row import Operation
+from argosy_core.rules.records.updates import Drift
 
 
 class MemberRow(Struct):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from fleet.records import Origin, RolloutPhase
+from argosy_core.rules.records import Origin, RolloutPhase
 
 from ..arguments import Arguments, FilesArguments, UnitArguments
 from ..verb import Verb

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fleet.files.sync import Report
-from fleet.files.written import Written
+from argosy_core.rules.files.sync import Report
+from argosy_core.rules.files.written import Written
 
 from ..arguments import Arguments
 from ..verb import Verb

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import UNSET, Struct, UnsetType
 
-from fleet.volumes.returned import Return
+from argosy_core.rules.volumes.returned import Return
 
 from ..arguments import Arguments
 from ..verb import Verb

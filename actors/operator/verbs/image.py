@@ -7,9 +7,9 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from fleet.images import names
-from fleet.images.manifest import LAYERS_MAX, Blobs, Digest
-lazy from fleet.images.port import Account
+from argosy_core.rules.images import names
+from argosy_core.rules.images.manifest import LAYERS_MAX, Blobs, Digest
+lazy from argosy_core.rules.images.port import Account
 
 from ..arguments import Arguments
 from ..verb import Verb, optional

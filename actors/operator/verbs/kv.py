@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from msgspec import Struct
 
-from fleet.version import ESCAPES_KEYS, Since
+from argosy_core.rules.version import ESCAPES_KEYS, Since
 
 from ..arguments import Arguments
 from ..verb import Verb

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from brain import locks
+from argosy_core.store import locks
 
 
 class HolderStatus(Struct, frozen=True):

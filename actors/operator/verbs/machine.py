@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import UNSET, Struct, UnsetType
 
-from fleet.figures.values import Disk
-from fleet.records import DistributionState
-from fleet.updates.probes import MachineProbe
+from argosy_core.rules.figures.values import Disk
+from argosy_core.rules.records import DistributionState
+from argosy_core.rules.updates.probes import MachineProbe
 
 from ..arguments import Arguments, MachineArguments, PageArguments, SentAgo
 from ..verb import Verb

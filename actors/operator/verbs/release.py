@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from fleet.updates.policy import Policy
-from fleet.updates.release import Envelope
+from argosy_core.rules.updates.policy import Policy
+from argosy_core.rules.updates.release import Envelope
 
 from ..arguments import Arguments, MachineArguments
 from ..verb import Verb
@@ -50,7 +50,7 @@ class PublishArguments(ChannelArguments, frozen=True, kw_only=True):
 
 
 class ReleaseRolloutArguments(ChannelArguments, frozen=True, kw_only=True):
-    """``plan``: see ``fleet/updates/waves.py``; what is None or missing has its default."""
+    """``plan``: see ``argosy_core/rules/updates/waves.py``; what is None or missing has its default."""
 
     version: str
     plan: dict[str, Any] = {}
@@ -65,7 +65,7 @@ class StateArguments(ChannelArguments, frozen=True):
 
 
 class PolicyArguments(Arguments, frozen=True):
-    """``policy``: what changes; see ``fleet/updates/policy.py``."""
+    """``policy``: what changes; see ``argosy_core/rules/updates/policy.py``."""
 
     policy: dict[str, Any] = {}
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.retirement.records import Phase, Plan
+from argosy_core.rules.retirement.records import Phase, Plan
 
 from ..arguments import Arguments, MachineArguments
 from ..verb import Verb

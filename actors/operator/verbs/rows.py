@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-lazy from fleet.records import Desired
+lazy from argosy_core.rules.records import Desired
 
 
 class _UnitRowKeywords(Struct, kw_only=True):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.images import logins
-from fleet.unitfile import secrets
+from argosy_core.rules.images import logins
+from argosy_core.rules.unitfile import secrets
 from kernel.errors import BadRequest
 
 from ..arguments import Arguments

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from fleet.settings.model import Settings
+from argosy_core.rules.settings.model import Settings
 
 from ..arguments import Arguments
 from ..command import Command

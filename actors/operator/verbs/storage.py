@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.storage.cluster import Spread
+from argosy_core.rules.storage.cluster import Spread
 
 from ..arguments import Arguments
 from ..verb import Verb

@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from fleet.records import Desired
+from argosy_core.rules.records import Desired
 
 from .logs import LogRow
 from .rows import UnitRow

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fleet.troubles.volatile_paths import VolatilePaths
+from argosy_core.rules.troubles.data.volatile_paths import VolatilePaths
 
 from ..arguments import Arguments
 from ..verb import Verb

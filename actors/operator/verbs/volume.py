@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from fleet.records import StorageChoice, VolumePhase
-from kernel.backups import Snapshot
-from kernel.findings import Question
+from argosy_core.rules.records import StorageChoice, VolumePhase
+from kernel.ports.backups import Snapshot
+from kernel.ports.findings import Question
 
 from ..arguments import Arguments, FilesArguments
 from ..verb import Verb, optional
@@ -78,7 +78,7 @@ class ImportArguments(FilesArguments, frozen=True):
 
 
 class RestartsArguments(Arguments, frozen=True):
-    """See :meth:`kernel.ports.Volumes.switch_restarts`.  ``revision`` is that of the application's record."""
+    """See :meth:`kernel.ports.protocols.Volumes.switch_restarts`.  ``revision`` is that of the application's record."""
 
     policies: dict[str, str]
     is_on: bool

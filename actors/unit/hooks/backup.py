@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fleet.apps.data_jobs import PROGRAM
-from fleet.volumes.usage import BACKUP_PROGRAM
-from fleet.workloads import Process
+from argosy_core.rules.apps.data_jobs import PROGRAM
+from argosy_core.rules.volumes.usage import BACKUP_PROGRAM
+from argosy_core.rules.workloads import Process
 
 from .hook import Hook
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fleet.unitfile import execution
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.unitfile import execution
+from argosy_core.rules.unitfile.spec import UnitSpec
 
 from ..drivers import ProcessDriver
 from .hook import Hook

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from fleet.container.arguments import ContainerRun
-from fleet.files import layout
-from fleet.files.archive import PIECE_BYTES, PIECES_MAX
-from fleet.files.layout import Done, UnitFolders
-from fleet.recovery import Notes
-from fleet.unitfile.files import CONTAINER_FOLDER, SYNCED
-from fleet.unitfile.spec import UnitSpec
-from fleet.workloads import Process
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.files import layout
+from argosy_core.rules.files.archive import PIECE_BYTES, PIECES_MAX
+from argosy_core.rules.files.layout import Done, UnitFolders
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile.directives.files import CONTAINER_FOLDER, SYNCED
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.workloads import Process
 
 from ..messages import IsOutdated, ReadPiece
 from .hook import Hook, Waiter

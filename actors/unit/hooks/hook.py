@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import ClassVar, Protocol
 
-from fleet.causes import Cause
-from fleet.container.arguments import ContainerRun
-from fleet.recovery import Notes
-from fleet.unitfile.spec import UnitSpec
-from fleet.workloads import Process
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.workloads import Process
 
 from ..context import UnitContext
 from ..drivers import Driver, driver_of
@@ -30,7 +30,7 @@ class Hook:
     """Provides one resource for a run, such as its ports or its secrets. Each method does nothing unless overridden.
 
     The unit manager can be restarted between any two calls, and its hooks with it. Whatever a hook must remember
-    therefore belongs in the run's :class:`~fleet.recovery.Notes`, which the shim keeps.
+    therefore belongs in the run's :class:`~argosy_core.rules.recovery.Notes`, which the shim keeps.
     """
 
     #: Limits the hook to the units that have this kind of driver. None means that it applies to all units.

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fleet.apps import host_names
-from fleet.container.arguments import ContainerRun
-from fleet.container.host_names import HostName, generate
-from fleet.records._sides import side_of
-from fleet.unitfile.spec import UnitSpec
-from kernel.replicated import Stored
+from argosy_core.rules.apps.data import host_names
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.container.host_names import HostName, generate
+from argosy_core.rules.records.sides import side_of
+from argosy_core.rules.unitfile.spec import UnitSpec
+from kernel.ports.replicated import Stored
 
 from .hook import Hook
 

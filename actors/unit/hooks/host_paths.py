@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from fleet.causes import Cause
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import missing_paths
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes import missing_paths
 from kernel.errors import Failed
 
 from ...local.path_watch import LOOK_S, PATH_WATCH, CheckPath

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
-from fleet.ingress.floating import FLOATING_UNIT
-from fleet.ingress.records import UNIT
-from fleet.ingress.unit import DIRECTORY_VARIABLE
-from fleet.recovery import Notes
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.ingress.floating import FLOATING_UNIT
+from argosy_core.rules.ingress.haproxy.unit import DIRECTORY_VARIABLE
+from argosy_core.rules.ingress.records import UNIT
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile.spec import UnitSpec
 
 from ...ingress.messages import FLOATING_ADDRESS, INGRESS, PrepareProxy, ReleaseProxy
 from .hook import Hook, Waiter

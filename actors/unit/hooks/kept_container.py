@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from fleet.container import kept
-from fleet.container.arguments import ContainerRun
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.container import kept
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.unitfile.spec import UnitSpec
 
 from .hook import Hook
 

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import msgspec
 
-from fleet.causes import Cause
-from fleet.network.port import WAITING, NetworkError
-from fleet.unitfile.spec import UnitSpec
-from fleet.workloads import Process
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.network.port import WAITING, NetworkError
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.workloads import Process
 
 from ..drivers import ProcessDriver
 from .hook import Hook, Waiter

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import msgspec
 
-from fleet.causes import Cause
-from fleet.container import connection
-from fleet.container.arguments import ContainerRun
-from fleet.network import attachments
-from fleet.network.port import WAITING, MachineNetwork, NetworkError
-from fleet.network.resolv_conf import DOMAIN, ResolvConf
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.container import connection
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.network import attachments
+from argosy_core.rules.network.port import WAITING, MachineNetwork, NetworkError
+from argosy_core.rules.network.resolv_conf import DOMAIN, ResolvConf
+from argosy_core.rules.unitfile.spec import UnitSpec
 
 from ...network.attachments import ATTACH_S_MAX, ATTACHMENTS, Attach, Detach
 from ..context import UnitContext

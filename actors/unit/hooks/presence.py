@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
-from fleet.causes import Cause
-from fleet.unitfile._volumes import mounted_volumes
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes import presence
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.unitfile.volumes import mounted_volumes
+from argosy_core.rules.volumes import presence
 from kernel.errors import Failed
 
 from ...local.volume_watch import LOOK_S, VOLUME_WATCH, CheckVolumes, NoteVolumes

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from fleet.causes import Cause
-from fleet.recovery import Notes
-from fleet.unitfile.spec import UnitSpec
-from kernel._defects import report_if_defect
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile.spec import UnitSpec
+from kernel.defects import report_if_defect
 from kernel.errors import ExpectedError
 from kernel.turns import Turns
 

@@ -6,10 +6,10 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from fleet.recovery import Notes
-from fleet.unitfile import parser
-from fleet.unitfile.spec import UnitSpec
-from kernel._defects import report_if_defect, suppress_and_report
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.spec import UnitSpec
+from kernel.defects import report_if_defect, suppress_and_report
 from kernel.mailbox import Promise
 
 from ..context import UnitContext

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from fleet.recovery import Notes
-from fleet.storage.daemons import STORAGE_UNITS
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from argosy_core.rules.unitfile.spec import UnitSpec
 
 from ...storage.server_requests import SERVER, DaemonEnded, DaemonFound, PrepareDaemon
 from .hook import Hook, Waiter

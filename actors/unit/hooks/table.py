@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ._store import StoreHook
 from .backup import BackupHook
 from .directories import DirectoriesHook
 from .files import FilesHook
@@ -17,6 +16,7 @@ from .ports import PortsHook
 from .presence import PresenceHook
 from .secrets import ContainerSecretsHook, ProcessSecretsHook
 from .storage_daemons import StorageDaemonHook
+from .store import StoreHook
 from .token import TokenHook
 from .volumes import VolumesHook
 

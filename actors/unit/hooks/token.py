@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from fleet.recovery import Notes
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile.spec import UnitSpec
 
 from .hook import Hook, Waiter
 

@@ -8,15 +8,15 @@ from functools import partial
 
 import msgspec
 
-from fleet.causes import Cause
-from fleet.container.arguments import ContainerRun
-from fleet.container.replicated import with_folders
-from fleet.unitfile._volumes import mounted_volumes
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes.partitions import followed
-from fleet.volumes.usage import asked_for
-from fleet.workloads import Process
-from kernel.replicated import StorageError, Stored
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.container.replicated import with_folders
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.unitfile.volumes import mounted_volumes
+from argosy_core.rules.volumes.partitions import followed
+from argosy_core.rules.volumes.usage import asked_for
+from argosy_core.rules.workloads import Process
+from kernel.ports.replicated import StorageError, Stored
 
 from ...storage.messages import HOLD_S, MOUNTER, Hold
 from .hook import Hook, Waiter

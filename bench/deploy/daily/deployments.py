@@ -13,8 +13,8 @@ from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from typing import Any, ClassVar
 
-from cli.demo.lab.machine import Machine
-from cli.demo.lab.network import LabError, in_network
+from argosy.cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.network import LabError, in_network
 from tests import docker_compose
 from tests.real.cluster import argosy_command
 from tests.real.network.site import Site

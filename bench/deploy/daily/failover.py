@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Any
 
-from fleet.images import names
+from argosy_core.rules.images import names
 from tests.real.network.site import Site
 
 from ...lab import Lab, median

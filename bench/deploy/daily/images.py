@@ -10,7 +10,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from fleet.images.manifest import digest_of
+from argosy_core.rules.images.manifest import digest_of
 from tests.real.apps import stock_images
 from tests.real.booted import ROOT
 from tests.real.network.machine import Machine

@@ -14,8 +14,8 @@ from http.client import HTTPConnection
 from itertools import cycle
 from pathlib import Path
 
-from cli.demo.lab.network import in_network
-from fleet.deploy._replacement import CALM_S
+from argosy.cli.demo.lab.network import in_network
+from argosy_core.rules.deploy.replacement import CALM_S
 from tests import docker_compose
 from tests.real.apps import stock_images
 from tests.real.apps.project import RELEASE_S, Project

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from actors.blobs.kinds import KINDS, VOLUME
-from actors.operator.call import Right
 from actors.operator.command import Command
-from actors.operator.commands.blobs import STORES
-from actors.operator.table import COMMANDS
+from argosy.control.call import Right
+from argosy.control.handlers.blobs import STORES
+from argosy.control.table import COMMANDS
+from argosy.drivers.volumes.port import PIECE_BYTES
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
-from runners.volumes.port import PIECE_BYTES
 from tests.sim.fleet import Fleet
 from tests.sim.slots import Publisher
 from transport.router import FromAgent

@@ -15,8 +15,7 @@ from actors.leader.scheduling.losses import Losses
 from actors.leader.scheduling.placing import place_missing
 from actors.leader.scheduling.view import View
 from actors.stored_units import new_record
-from brain.store import Item
-from fleet.records import (
+from argosy_core.rules.records import (
     ALIVE,
     MACHINES,
     ORDERS,
@@ -37,7 +36,8 @@ from fleet.records import (
     load_moves,
     name_in,
 )
-from fleet.unitfile import parser
+from argosy_core.rules.unitfile import parser
+from argosy_core.store.store import Item
 
 
 class Stored:

@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from actors.leader.scheduling._phases import Phases
 from actors.leader.scheduling.decisions import Pass
 from actors.leader.scheduling.forecasts import Forecasts
+from actors.leader.scheduling.phases import Phases
 from actors.leader.updates.scheduler import Scheduler
 from actors.stored_units import new_record
-from fleet.causes import Cause
-from fleet.images.holders import HOLDERS, ImageHolders
-from fleet.network.attachments import READY
-from fleet.records import (
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.images.holders import HOLDERS, ImageHolders
+from argosy_core.rules.network.attachments import READY
+from argosy_core.rules.records import (
     BY_UPDATER,
     MACHINES,
     ORDERS,
@@ -36,10 +36,10 @@ from fleet.records import (
     StateRecord,
     key_of,
 )
-from fleet.records.machines import DrainImages, Quarantine
-from fleet.unitfile.container.companions import embedded
-from fleet.updates.probes import MachineProbe
-from fleet.version import VERSION
+from argosy_core.rules.records.machines import DrainImages, Quarantine
+from argosy_core.rules.unitfile.container.companions import embedded
+from argosy_core.rules.updates.probes import MachineProbe
+from argosy_core.rules.version import VERSION
 
 from .test_decisions import Stored, changes
 

@@ -15,9 +15,9 @@ from actors.leader.scheduling.losses import Losses
 from actors.leader.scheduling.placing import place_missing
 from actors.leader.scheduling.view import View
 from actors.stored_units import new_record
-from fleet.records import ALIVE, MACHINES, UNITS, Desired, key_of
-from fleet.scheduling import dependencies
-from fleet.unitfile import parser
+from argosy_core.rules.records import ALIVE, MACHINES, UNITS, Desired, key_of
+from argosy_core.rules.scheduling.ordering import dependencies
+from argosy_core.rules.unitfile import parser
 
 from ...work import TOLERANCE, growth
 from .test_decisions import Stored, draining

@@ -13,8 +13,20 @@ from actors.leader.scheduling.inventory import LOST
 from actors.leader.scheduling.view import View, spec_of
 from actors.record_index import RecordIndex
 from actors.stored_units import new_record
-from brain.store import Item
-from fleet.records import ALIVE, MACHINES, MOVES, PLACES, STATES, UNITS, Desired, MachineRecord, Move, dump_list, key_of
+from argosy_core.rules.records import (
+    ALIVE,
+    MACHINES,
+    MOVES,
+    PLACES,
+    STATES,
+    UNITS,
+    Desired,
+    MachineRecord,
+    Move,
+    dump_list,
+    key_of,
+)
+from argosy_core.store.store import Item
 
 PLAIN = "[Service]\nExecStart=/bin/serve\n"
 RULES = "[Unit]\nAfter=db.service\n[X-Fleet]\nConflicts=db.service\n[X-Argosy]\nCpu=1m\nReschedule=3\n"
@@ -76,7 +88,7 @@ def _item(value: bytes) -> Item:
 
 def _tables(one: object, path: str) -> Iterator[tuple[str, int]]:
     """The length of each collection that an object of the product holds, directly or in its parts."""
-    if type(one).__module__.startswith(("actors.", "fleet.scheduling.")):
+    if type(one).__module__.startswith(("actors.", "argosy_core.rules.scheduling.")):
         names = [name for name in dir(one) if not isinstance(getattr(type(one), name, None), property)]
         for name in [name for name in names if not name.startswith("__") and hasattr(one, name)]:
             yield from _tables(getattr(one, name), f"{path}.{name}")

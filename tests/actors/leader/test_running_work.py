@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from actors.leader.scheduling.new_jobs import reboot_hold
 from actors.leader.scheduling.running_work import RunningWork
 from actors.stored_units import new_record
-from fleet.backups.tasks import BackupTask, restore_file
-from fleet.records import ORDERS, PLACES, UNITS, Desired, Orders, PlaceRecord, key_of
-from fleet.records.clearances import DrainRequest
+from argosy_core.rules.backups.tasks import BackupTask, restore_file
+from argosy_core.rules.records import ORDERS, PLACES, UNITS, Desired, Orders, PlaceRecord, key_of
+from argosy_core.rules.records.clearances import DrainRequest
 
 from .test_decisions import Stored
 

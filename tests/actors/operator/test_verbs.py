@@ -10,9 +10,9 @@ import pytest
 from actors.operator import verbs
 from actors.operator.arguments import DropIn, UnitFile
 from actors.operator.command import Command
-from actors.operator.table import COMMANDS
 from actors.operator.verb import Verb
 from actors.operator.verbs import access, kv, unit
+from argosy.control.table import COMMANDS
 
 
 def test_a_verb_sends_exactly_the_given_arguments() -> None:

@@ -9,12 +9,12 @@ from actors.ports import Ports
 from actors.raft_peer import RaftPeer
 from actors.replica.messages import ChangeConfig, Propose
 from actors.replica.state import PeerSettings
-from brain import snapshot
-from brain.raft import Config
-from brain.snapshot import Meta
-from brain.store import Store
+from argosy_core.store import snapshot
+from argosy_core.store.raft import Config
+from argosy_core.store.snapshot import Meta
+from argosy_core.store.store import Store
 from kernel.actor import Ref
-from kernel.ports import DiskError
+from kernel.ports.protocols import DiskError
 from kernel.sim import SimDispatcher, SimMachine, World
 from kernel.system import System
 from transport.router import Router

@@ -11,8 +11,8 @@ import pytest
 from actors.replica import compaction, snapshots
 from actors.replica.messages import Propose
 from actors.replica.state import PeerSettings
-from brain import commands, keyspace, retention
-from brain.retention import AutoCompaction
+from argosy_core.store import commands, keyspace, retention
+from argosy_core.store.retention import AutoCompaction
 
 from .peers import Cluster
 

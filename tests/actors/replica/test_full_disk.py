@@ -10,11 +10,11 @@ from actors.replica import snapshots
 from actors.replica.messages import Query, SnapshotChunk, Status
 from actors.replica.snapshots import IDLE_S, ROOM_S
 from actors.replica.state import PeerSettings
-from brain import snapshot
-from brain.journal import PART
-from brain.raft import Settings
-from brain.snapshot import Meta
-from kernel.ports import DiskError
+from argosy_core.store import snapshot
+from argosy_core.store.journal import PART
+from argosy_core.store.raft import Settings
+from argosy_core.store.snapshot import Meta
+from kernel.ports.protocols import DiskError
 
 from .peers import Cluster, HeldDisk
 

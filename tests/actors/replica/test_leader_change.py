@@ -9,7 +9,7 @@ import pytest
 from actors.replica.messages import KeepAlive, Propose, Query, Save, SnapshotChunk, TimeToLive, TransferLeadership
 from actors.replica.snapshots import BACKUPS_MAX
 from actors.replica.state import PeerSettings
-from brain.raft import Kind, Message
+from argosy_core.store.raft import Kind, Message
 
 from .peers import Cluster
 

@@ -6,7 +6,7 @@ import pytest
 
 from actors.replica.messages import Range
 from actors.replica.proposals import BATCH_S
-from brain.raft import Kind, Message
+from argosy_core.store.raft import Kind, Message
 from transport.codec import decode, unpack
 
 from .peers import Cluster, HeldDisk

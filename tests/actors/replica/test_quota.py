@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from actors.replica.messages import Propose
-from brain import auth
+from argosy_core.store import auth
 
 from .peers import Cluster
 

@@ -6,7 +6,7 @@ import pytest
 
 from actors.replica.membership import ALONE_S, RemovedError
 from actors.replica.messages import ChangeConfig
-from brain.raft import Config
+from argosy_core.store.raft import Config
 
 from .peers import Cluster
 

@@ -6,8 +6,8 @@ import pytest
 
 from actors.replica.snapshots import WRITE_BYTES, log_bytes_due
 from actors.replica.state import PeerSettings
-from brain import snapshot
-from brain.journal import PART
+from argosy_core.store import snapshot
+from argosy_core.store.journal import PART
 from kernel.time_share import TimeShare
 
 from .peers import Cluster

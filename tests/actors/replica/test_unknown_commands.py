@@ -8,11 +8,11 @@ import pytest
 
 from actors.replica.messages import Forward, Propose
 from actors.replica.proposals import STAMP
-from brain.codec import encode
-from brain.entries import CHECKED, UnknownEntryError
-from brain.journal import Journal
-from brain.restore import replay
-from brain.store import COMMANDS, CommandHandler
+from argosy_core.store.codec import encode
+from argosy_core.store.entries import CHECKED, UnknownEntryError
+from argosy_core.store.journal import Journal
+from argosy_core.store.restore import replay
+from argosy_core.store.store import COMMANDS, CommandHandler
 
 from ...previous import RELEASES, python_for, unpack_previous
 from .peers import Cluster

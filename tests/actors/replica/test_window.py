@@ -11,14 +11,14 @@ from actors.replica import window as windows
 from actors.replica.messages import Watched
 from actors.replica.window import Window, scan, scan_samples
 from actors.stored_units import StoredUnits
-from brain import commands
-from brain.records import Change
-from brain.sets import KeySet
-from brain.store import Store, prefix_end
-from brain.watch import part_of
-from fleet.records import UNITS
+from argosy_core.rules.records import UNITS
+from argosy_core.store import commands
+from argosy_core.store.records import Change
+from argosy_core.store.sets import KeySet
+from argosy_core.store.store import Store, prefix_end
+from argosy_core.store.watch import part_of
 
-from ...brain.fleets import fleet, pack, settle
+from ...argosy_core.store.fleets import fleet, pack, settle
 
 KEYS = [UNITS + b"%c@%d" % (name, number) for name in b"ab" for number in range(6)]
 OUTSIDE = [UNITS[:-1], prefix_end(UNITS)]

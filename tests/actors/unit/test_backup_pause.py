@@ -8,10 +8,10 @@ from collections.abc import Iterator
 import pytest
 
 from actors.ports import Ports
-from fleet.workloads import HealthChanged
+from argosy_core.rules.workloads import HealthChanged
 from kernel.sim import World
-from runners.sim.processes import SimProcesses
 
+from ...sim.ports.processes import SimProcesses
 from .test_hooks import Host
 
 PAUSE_S = 20.0

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from actors.unit.drivers import ContainerDriver, ProcessDriver
 from actors.unit.hooks.hook import Hook, Waiter
 from actors.unit.hooks.runner import HookRunner
-from fleet.recovery import Notes
-from fleet.unitfile import parser
-from fleet.unitfile.spec import UnitSpec
+from argosy_core.rules.recovery import Notes
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.spec import UnitSpec
 from kernel.task import Resume, Task, Wait
 
 PROCESS = parser.load_shared("u.service", "[Service]\nExecStart=/bin/true\n", parser.MachineSpecifiers())

@@ -12,14 +12,15 @@ import pytest
 from actors.ports import Ports
 from actors.unit.messages import Assign, Here, LeaseState, MayStart, Placement, ReadSecrets, Report, Started
 from actors.unit_manager import UnitManager
-from fleet import unit_identity
-from fleet.records import StateRecord
+from argosy_core.rules import unit_identity
+from argosy_core.rules.records import StateRecord
 from kernel.actor import Actor, handles
 from kernel.errors import CodedError
 from kernel.sim import SimDispatcher, SimMachine, World
 from kernel.system import System
-from runners.sim import processes as sim
-from runners.sim.ledger import ProcessLedger
+
+from ...sim.ports import processes as sim
+from ...sim.ports.ledger import ProcessLedger
 
 PROCESS = """
 [Service]

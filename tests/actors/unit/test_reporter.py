@@ -7,7 +7,7 @@ from unittest.mock import Mock
 from msgspec.structs import replace
 
 from actors.unit.reporter import Reporter
-from fleet.records import StateRecord
+from argosy_core.rules.records import StateRecord
 
 
 def test_a_changed_status_text_is_reported_at_most_every_five_seconds() -> None:

@@ -6,8 +6,8 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 
-from fleet.storage.cluster import MONITOR_PORT
-from runners.ceph.servers.config import FIRST_PORT, LAST_PORT
+from argosy.drivers.ceph.servers.config import FIRST_PORT, LAST_PORT
+from argosy_core.rules.storage.cluster import MONITOR_PORT
 
 from .cluster import OTHERS, Stack
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from fleet.storage.packages import PACKAGES as CEPH
+from argosy_core.rules.storage.packages import PACKAGES as CEPH
 
 from ... import docker_compose
 from ...real.distribution import PORT

@@ -16,11 +16,11 @@ from typing import Any
 import grpc
 import pytest
 
-from cli.provision import local_cluster
-from gateway.grpc.protobuf import CLASSES, from_document, to_document
-from gateway.settings import REQUEST_BYTES_MAX
-from gateway.v3.encoding import read
-from gateway.v3.messages import BY_PATH, MESSAGES, SERVICES, STREAMED, STREAMS, UNIONS
+from argosy.cli.provision import local_cluster
+from argosy.gateway.grpc.protobuf import CLASSES, from_document, to_document
+from argosy.gateway.settings import REQUEST_BYTES_MAX
+from argosy.gateway.v3.encoding import read
+from argosy.gateway.v3.messages import BY_PATH, MESSAGES, SERVICES, STREAMED, STREAMS, UNIONS
 
 from ...waiting import wait_until
 from ..cluster import Cluster, request
@@ -61,7 +61,7 @@ class Client:
 
 
 def b64(data: str) -> str:
-    from gateway.v3.encoding import b64 as spell
+    from argosy.gateway.v3.encoding import b64 as spell
 
     return spell(data.encode())
 
@@ -298,7 +298,7 @@ def test_the_http_port_falls_back_to_http1(cluster: Cluster) -> None:
 @before_merge
 def test_grpc_has_every_method_of_the_json_gateway() -> None:
     """Both APIs have the same methods, field numbers are unique, and unions name existing fields."""
-    from gateway.v3.request import ALIASES, PATHS
+    from argosy.gateway.v3.request import ALIASES, PATHS
 
     assert set(BY_PATH) == set(PATHS) - set(ALIASES)
     for name, fields in MESSAGES.items():

@@ -11,7 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
-from gateway.grpc.protobuf import CLASSES
+from argosy.gateway.grpc.protobuf import CLASSES
 
 from ...waiting import PATIENCE_S
 from ..peers import Peers, prefix, running, undisturbed

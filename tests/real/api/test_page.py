@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
-from gateway.web import OVERVIEW_S, PARTS, ROWS_MAX, OverviewCache, overview_of
+from argosy.gateway.web import OVERVIEW_S, PARTS, ROWS_MAX, OverviewCache, overview_of
 
 from ...answers import Answer
 from ...browser import chromium, open_tab

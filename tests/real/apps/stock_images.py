@@ -21,7 +21,7 @@ from typing import IO
 
 import docker
 
-from cli.demo import base_images
+from argosy.cli.demo import base_images
 
 from ..network.current_engine import apt_options, runs_on
 

@@ -10,11 +10,11 @@ from contextlib import ExitStack, closing
 import pytest
 from playwright.sync_api import expect
 
-from cli.demo.lab.network import in_network
-from fleet.unitfile.execution import SEARCH_PATH
+from argosy.cli.demo.lab.network import in_network
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
 
 from ...browser import chromium, open_tab
-from ...recipients import TOKEN, webhook
+from ...outside.recipients import TOKEN, webhook
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS
 from ..console.running import call, console

@@ -11,7 +11,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ...previous import FORMAT_0_5, install_previous
 from ...waiting import wait_until

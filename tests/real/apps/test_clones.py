@@ -17,8 +17,8 @@ from ...waiting import wait_until
 from ..cluster import argosy_command, environment
 from ..network.machine import child_of
 from ..network.site import missing
-from .backups import site_with
 from .billing import app, clone_under_load, deploy, remove_clone, sql
+from .data.backups import site_with
 from .project import RELEASE_S, Project
 from .stock_images import POSTGRES
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ... import docker_compose
 from ...waiting import PATIENCE_S, wait_until

@@ -13,7 +13,7 @@ import pytest
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import argosy_command, environment
 from ..network.site import Site, missing
-from .backups import site_with
+from .data.backups import site_with
 from .project import Project
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(bool(missing()), reason=missing())]

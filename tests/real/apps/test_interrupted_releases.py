@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from fleet.version import VERSION
+from argosy_core.rules.version import VERSION
 
 from ...previous import install_previous
 from ...waiting import wait_until

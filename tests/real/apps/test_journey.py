@@ -9,7 +9,7 @@ import pytest
 
 from ...waiting import wait_until
 from ..network.site import Site, missing
-from .backups import site_with
+from .data.backups import site_with
 from .project import Project
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(bool(missing()), reason=missing())]

@@ -13,7 +13,7 @@ from ...waiting import wait_until
 from ..cluster import run_argosy
 from ..network.site import ENGINE, Site, missing
 from . import stock_images
-from .backups import API_KEY, deploy_tally, problems, site_with, values, write
+from .data.backups import API_KEY, deploy_tally, problems, site_with, values, write
 from .project import RELEASE_S, Project
 from .stock_images import NGINX, REDIS
 

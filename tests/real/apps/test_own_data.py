@@ -12,8 +12,8 @@ from ... import docker_compose
 from ...waiting import wait_until
 from ..cluster import argosy_command
 from ..network.site import Site, missing
-from .backups import site_with
 from .billing import app, sql
+from .data.backups import site_with
 from .project import Project
 from .stock_images import POSTGRES
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ..network.site import missing
-from .backups import site_with
+from .data.backups import site_with
 from .project import Project
 from .stock_images import PATRONI
 

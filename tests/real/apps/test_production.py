@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ... import docker_compose
+from ...outside.recipients import webhook
 from ...patient import follow, readme_compose
-from ...recipients import webhook
 from ...waiting import wait_until
 from ..cluster import argosy_command, environment
 from ..network.images import MUSL

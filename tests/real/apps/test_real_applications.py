@@ -11,7 +11,7 @@ import pytest
 from ...waiting import wait_until
 from ..engine import BUSYBOX
 from ..network.site import Site, missing
-from .backups import site_with
+from .data.backups import site_with
 from .project import Project
 from .stock_images import POSTGRES, Image
 

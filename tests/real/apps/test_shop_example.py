@@ -12,14 +12,14 @@ from uuid import uuid4
 
 import pytest
 
-from cli import examples
+from argosy.cli import examples
 
 from ... import docker_compose
 from ...waiting import wait_until
 from ..network import clients
 from ..network.site import Site, missing
 from . import stock_images
-from .backups import problems, site_with
+from .data.backups import problems, site_with
 from .project import RELEASE_S, Project
 from .stock_images import DJANGO, NGINX, POSTGRES, REDIS
 

@@ -15,16 +15,16 @@ from copy import copy
 
 import pytest
 
-from cli import examples
-from cli.demo.lab.network import in_network
-from fleet._store_endpoint import ADDRESS, ENDPOINT
-from gateway.http.clients import SERVICE_CALLS_MAX
+from argosy.cli import examples
+from argosy.cli.demo.lab.network import in_network
+from argosy.gateway.http.clients import SERVICE_CALLS_MAX
+from argosy_core.rules.store_endpoint import ADDRESS, ENDPOINT
 
 from ... import real_etcd
 from ...waiting import PATIENCE_S, wait_until
 from ..network import clients
 from ..network.site import Site, missing
-from .backups import site_with
+from .data.backups import site_with
 from .project import Project
 from .stock_images import NGINX
 

@@ -15,11 +15,11 @@ from pathlib import Path
 import docker
 import pytest
 
-from fleet import memory_settings
-from fleet.sessions import PageRequest
-from fleet.troubles import overrides
-from runners.containers.observation import memory_of
-from runners.machine.processes import descendants
+from argosy.drivers.containers.access.observation import memory_of
+from argosy.drivers.machine.processes import descendants
+from argosy_core.rules import memory_settings
+from argosy_core.rules.sessions import PageRequest
+from argosy_core.rules.troubles.applications import overrides
 
 from ... import conda
 from ...waiting import PATIENCE_S, wait_until

@@ -11,7 +11,7 @@ import pytest
 from ... import conda
 from ...waiting import wait_until
 from ..network.site import missing
-from .backups import site_with
+from .data.backups import site_with
 from .project import Project
 from .stock_images import NGINX
 from .test_store_access import LOCK, Client

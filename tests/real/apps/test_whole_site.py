@@ -9,8 +9,8 @@ from itertools import groupby
 
 import pytest
 
-from fleet.deploy._replacement import CALM_S
-from fleet.ingress.proxy import HOLD_S
+from argosy_core.rules.deploy.replacement import CALM_S
+from argosy_core.rules.ingress.proxy import HOLD_S
 
 from ...waiting import PATIENCE_S, wait_until
 from ..network import clients

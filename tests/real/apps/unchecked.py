@@ -11,12 +11,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ..engine import BUSYBOX
 from ..network.site import Site
 from ..registry import Layer, Registry
-from .backups import site_with
+from .data.backups import site_with
 from .project import RELEASE_S, Project
 
 SERVE = "exec busybox httpd -f -p 8080 -h /app"

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from actors.operator.verbs import rebuild as verbs
-from cli.output.listing_progress import LINE_S
-from cli.session import ClientSession
+from actors.operator.verbs.backups import rebuild as verbs
+from argosy.cli.output.listing_progress import LINE_S
+from argosy.cli.session import ClientSession
 from transport.local import SOCKET_NAME
 
-from ...distant_repository import grow, serving
+from ...outside.distant_repository import grow, serving
 from ...waiting import PATIENCE_S, wait_until
 from . import distant
 

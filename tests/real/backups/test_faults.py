@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.backups.volume_backups import STAGING_PREFIX, unit_stem
-from runners.machine.processes import has_ended, parent_of, start_time
+from argosy.drivers.machine.processes import has_ended, parent_of, start_time
+from argosy_core.rules.backups.volume_backups import STAGING_PREFIX, unit_stem
 
-from ...runners.backup.writers import is_paused, needs_root
+from ...argosy.drivers.backup.writers import is_paused, needs_root
 from ...waiting import wait_until
 from .. import engine
 from ..booted import ROOT, Booted, missing

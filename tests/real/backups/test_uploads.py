@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from runners.volumes.listing import WRITE_S
+from argosy.drivers.volumes.listing import WRITE_S
 
 from ...waiting import wait_until
 from ..apps import stock_images
-from ..apps.backups import problems, site_with
+from ..apps.data.backups import problems, site_with
 from ..apps.project import Project
 from ..apps.stock_images import REDIS
 from ..booted import ROOT, Booted

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from gateway.public_views import VERBS
+from argosy.gateway.public_views import VERBS
 
 from ...browser import open_tab
 from ...waiting import wait_until

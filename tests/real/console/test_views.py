@@ -12,12 +12,13 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 from playwright.sync_api import Browser, Page, Route, expect
 
-from fleet.storage.status import StorageStatus
-from fleet.troubles import ingress, units
-from fleet.troubles._incidents import of_site
-from fleet.troubles.survival import DomainSurvival, Obstacle, ObstacleKind, Survival
-from fleet.troubles.trouble import Kind, Troubles
-from fleet.troubles.units import Copy
+from argosy_core.rules.storage.status import StorageStatus
+from argosy_core.rules.troubles.applications import units
+from argosy_core.rules.troubles.applications.units import Copy
+from argosy_core.rules.troubles.failover.survival import DomainSurvival, Obstacle, ObstacleKind, Survival
+from argosy_core.rules.troubles.incidents import of_site
+from argosy_core.rules.troubles.infrastructure import ingress
+from argosy_core.rules.troubles.trouble import Kind, Troubles
 
 from ...browser import chromium, open_tab
 from ...pictures.views import NARROW, show

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from fleet.workloads import Empty, Lost, Started
-from runners.containers import anchors, engine_volumes
+from argosy.drivers.containers.mounts import anchors, engine_volumes
+from argosy_core.rules.workloads import Empty, Lost, Started
 
 from ...waiting import wait_until
 from ..engine import EngineHere

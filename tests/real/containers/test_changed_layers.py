@@ -15,14 +15,14 @@ from socketserver import BaseRequestHandler, TCPServer
 
 import pytest
 
-from cli.apps.folder import read_folder, units_of
-from cli.images import docker
-from cli.images._receiver import REPOSITORY, Receiver
-from cli.images.archive import open_archive
-from cli.images.project import fix_images
-from cli.images.push import Outcome, push_from_engine
-from cli.session import ClientSession
-from fleet.unitfile.container.build_file import BuildFile
+from argosy.cli.apps.projects.folder import read_folder, units_of
+from argosy.cli.images import docker
+from argosy.cli.images.archive import open_archive
+from argosy.cli.images.project import fix_images
+from argosy.cli.images.push import Outcome, push_from_engine
+from argosy.cli.images.receiver import REPOSITORY, Receiver
+from argosy.cli.session import ClientSession
+from argosy_core.rules.unitfile.container.build_file import BuildFile
 from transport.client import Client
 
 from ...image_archives import MIB
@@ -83,7 +83,7 @@ def here(
     (tmp_path / "project/base").write_bytes(secrets.token_bytes(_BASE_BYTES))
     with closing(ClientSession(str(cluster.context))) as session:
         made = Workstation(session, tmp_path / "project")
-        monkeypatch.setattr("cli.output.show.progress", made.progress)
+        monkeypatch.setattr("argosy.cli.output.show.progress", made.progress)
         yield made
 
 

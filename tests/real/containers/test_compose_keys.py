@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from fleet.container.arguments import ContainerRun, ImageSource
-from fleet.container.replicated import with_folders
+from argosy_core.rules.container.arguments import ContainerRun, ImageSource
+from argosy_core.rules.container.replicated import with_folders
 
 from ... import docker_compose
 from ...waiting import wait_until

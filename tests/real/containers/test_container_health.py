@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from fleet.workloads import Instance, Probe
-from runners.units.probes import Prober
+from argosy.drivers.units.probes import Prober
+from argosy_core.rules.workloads import Instance, Probe
 
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running

@@ -11,15 +11,15 @@ from unittest.mock import Mock
 import pytest
 from docker import APIClient
 
-from fleet.workloads import Ended, LogFilter, Lost, StartAsked, Started
-from runners.containers import _quiet_output, watch
-from runners.containers._log_lines import LINE_BYTES_MAX, PIECE_BYTES
-from runners.containers.engine import Engine
-from runners.containers.engine_calls import EngineCalls
-from runners.containers.engine_log import Tail
-from runners.machine import linux
-from runners.units import logs as unit_logs
-from runners.units.log_search import Search
+from argosy.drivers.containers import quiet_output, watch
+from argosy.drivers.containers.engine.calls import EngineCalls
+from argosy.drivers.containers.engine.client import Engine
+from argosy.drivers.containers.engine.log import Tail
+from argosy.drivers.containers.engine.log_lines import LINE_BYTES_MAX, PIECE_BYTES
+from argosy.drivers.machine import linux
+from argosy.drivers.units import logs as unit_logs
+from argosy.drivers.units.log_search import Search
+from argosy_core.rules.workloads import Ended, LogFilter, Lost, StartAsked, Started
 
 from ...waiting import wait_until
 from ..engine import EngineHere
@@ -74,7 +74,7 @@ def streams(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         return is_complete
 
     monkeypatch.setattr(Tail, "read", recording)
-    monkeypatch.setattr(_quiet_output, "QUIET_S", 0.3)
+    monkeypatch.setattr(quiet_output, "QUIET_S", 0.3)
     monkeypatch.setattr(watch, "poll_pause", lambda *_: 3600)
     return history
 
@@ -136,7 +136,7 @@ def fallen_silent(host: Host, engine: EngineHere, streams: list[str]) -> tuple[U
 
 @pytest.mark.parametrize("when", ["the host is busy", "a stream is about to begin"])
 def test_a_restart_is_noticed_without_a_poll_while(when: str, make_host, engine, streams, monkeypatch) -> None:
-    monkeypatch.setattr("runners.containers.engine.SIGNAL_S_MAX", 3600)
+    monkeypatch.setattr("argosy.drivers.containers.engine.client.SIGNAL_S_MAX", 3600)
     unit, run = fallen_silent(make_host(), engine, streams)
     logs = APIClient.logs
 
@@ -153,7 +153,7 @@ def test_a_restart_is_noticed_without_a_poll_while(when: str, make_host, engine,
         unit.host.on_loop(restart)
     else:
         monkeypatch.setattr(APIClient, "logs", late_logs)
-        monkeypatch.setattr(_quiet_output, "QUIET_S", 3600)
+        monkeypatch.setattr(quiet_output, "QUIET_S", 3600)
         run("echo 2")
     unit.await_(StartAsked)
 
@@ -184,10 +184,10 @@ def test_emptying_the_log_of_a_silent_container_leaves_no_marker(make_host, engi
 @pytest.mark.parametrize("reason", ["its log is long", "its log cannot be watched"])
 def test_a_container_keeps_its_stream_if(reason: str, make_host, engine: EngineHere, streams, monkeypatch) -> None:
     if reason == "its log is long":
-        monkeypatch.setattr(_quiet_output, "SHORT_LOG_BYTES_MAX", 10)
+        monkeypatch.setattr(quiet_output, "SHORT_LOG_BYTES_MAX", 10)
     else:
         monkeypatch.setattr(linux, "inotify_add_watch", Mock(side_effect=PermissionError))
-    monkeypatch.setattr(_quiet_output, "QUIET_S", 0)
+    monkeypatch.setattr(quiet_output, "QUIET_S", 0)
     unit, run = prints_on_demand(make_host(), engine)
     for count in (1, 2):
         run(f"echo {count}")

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.unitfile.container import companions
-from fleet.workloads import Ended, Failed
-from runners.containers import anchors
-from runners.units.labels import kill_marked
+from argosy.drivers.containers.mounts import anchors
+from argosy.drivers.units.labels import kill_marked
+from argosy_core.rules.unitfile.container import companions
+from argosy_core.rules.workloads import Ended, Failed
 
 from ...waiting import wait_until
 from ..engine import BUSYBOX, EngineHere, missing

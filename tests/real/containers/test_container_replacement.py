@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from fleet.recovery import Notes
-from runners.containers.record import ContainerRecord
+from argosy.drivers.containers.record import ContainerRecord
+from argosy_core.rules.recovery import Notes
 
 from ...waiting import wait_until
 from ..cluster import STAYS, running

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from runners.containers.session import ContainerSession
+from argosy.drivers.containers.access.session import ContainerSession
 
 from ...waiting import PATIENCE_S, wait_until
 
@@ -99,7 +99,7 @@ def test_output_that_is_cut_off_is_no_success(
 ) -> None:
     """The stream ends while the command runs, or within a frame."""
     engine = Engine()
-    monkeypatch.setattr("runners.containers.session._STATUS_S_MAX", 0)
+    monkeypatch.setattr("argosy.drivers.containers.access.session._STATUS_S_MAX", 0)
     monkeypatch.setattr(engine, "entered", lambda _: (runs, 1, 0))
     engine.may_answer.set()
     with engine.theirs:
@@ -120,7 +120,7 @@ def test_the_last_output_is_taken_from_the_engine_although_nobody_fetches_it(
 ) -> None:
     """Docker drops it soon after the command's end.  If that may have happened, the command has not succeeded."""
     engine, frame, fetched = Engine(), b"\1\0\0\0\0\1\0\0" + bytes(2**16), bytearray()
-    monkeypatch.setattr("runners.containers.session._LINGER_S", linger)
+    monkeypatch.setattr("argosy.drivers.containers.access.session._LINGER_S", linger)
     engine.may_answer.set()
     engine.theirs.settimeout(PATIENCE_S)
 

@@ -18,9 +18,16 @@ from typing import Any
 
 import pytest
 
-from fleet.container import arguments
-from fleet.unitfile import dialect, parser
-from fleet.workloads import (
+from argosy.drivers import container_guard
+from argosy.drivers.container_guard import RECORD_FILE
+from argosy.drivers.containers import port as containers
+from argosy.drivers.containers.engine.calls import EngineCalls
+from argosy.drivers.containers.port import Containers
+from argosy.drivers.fence import LEASE, boottime
+from argosy.drivers.units.labels import kill_marked
+from argosy_core.rules.container import arguments
+from argosy_core.rules.unitfile import dialect, parser
+from argosy_core.rules.workloads import (
     Empty,
     Ended,
     EngineSilent,
@@ -34,13 +41,6 @@ from fleet.workloads import (
     Pulling,
     Started,
 )
-from runners import container_guard
-from runners.container_guard import RECORD_FILE
-from runners.containers import port as containers
-from runners.containers.engine_calls import EngineCalls
-from runners.containers.port import Containers
-from runners.fence import LEASE, boottime
-from runners.units.labels import kill_marked
 
 from ...waiting import wait_until
 from ..engine import IMAGE, EngineHere, missing
@@ -516,9 +516,9 @@ def test_quit_removes_a_running_container(host: Host, engine: EngineHere) -> Non
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Deadlines short enough to pass within a test."""
-    monkeypatch.setattr("runners.containers.engine.QUERY_S_MAX", 1.0)
-    monkeypatch.setattr("runners.containers.engine.CHANGE_S_MAX", 1.0)
-    monkeypatch.setattr("runners.containers.engine.SIGNAL_S_MAX", 1.0)
+    monkeypatch.setattr("argosy.drivers.containers.engine.client.QUERY_S_MAX", 1.0)
+    monkeypatch.setattr("argosy.drivers.containers.engine.client.CHANGE_S_MAX", 1.0)
+    monkeypatch.setattr("argosy.drivers.containers.engine.client.SIGNAL_S_MAX", 1.0)
 
 
 @pytest.mark.usefixtures("impatient")

@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 import pytest
 
-from fleet.container._database_probe import command_for, read_marks
-from fleet.container._work import Work
-from fleet.sessions import Execute
-from fleet.unitfile import parser
-from runners.containers._activity import measure
-from runners.containers._checks import output_of
-from runners.containers.engine import Engine
+from argosy.drivers.containers.access.activity import measure
+from argosy.drivers.containers.access.checks import output_of
+from argosy.drivers.containers.engine.client import Engine
+from argosy_core.rules.container.database_probe import command_for, read_marks
+from argosy_core.rules.container.work import Work
+from argosy_core.rules.sessions import Execute
+from argosy_core.rules.unitfile import parser
 
 from ...waiting import wait_until
 from ..apps import stock_images

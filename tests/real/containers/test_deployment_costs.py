@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from actors.operator.command import Command
-from cli.main import cli
+from argosy.cli.main import cli
 from transport.client import Client
 
 from ...previous import install_previous

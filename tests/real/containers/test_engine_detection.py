@@ -14,10 +14,10 @@ from unittest.mock import Mock
 import pytest
 
 from actors.machine import ENGINE_DOWN
-from fleet.scheduling.placement import NO_ENGINE_ANYWHERE
-from runners.containers import _engine_pulse
-from runners.containers.engine import Engine, EngineUnavailable
-from runners.machine.processes import is_stopped
+from argosy.drivers.containers.engine import pulse
+from argosy.drivers.containers.engine.client import Engine, EngineUnavailable
+from argosy.drivers.machine.processes import is_stopped
+from argosy_core.rules.scheduling.placement import NO_ENGINE_ANYWHERE
 
 from ...waiting import wait_until
 from ..cluster import running
@@ -69,25 +69,25 @@ def test_an_engine_is_not_asked_for_its_version_until_it_or_its_containerd_hangs
         client.settings()
         asked = Mock(wraps=client._ask_version)
         monkeypatch.setattr(client, "_ask_version", asked)
-        monkeypatch.setattr(_engine_pulse, "VERSION_VALID_S", 3600)
+        monkeypatch.setattr(pulse, "VERSION_VALID_S", 3600)
         for process in (engine.runtime, engine.process):
             asked.reset_mock()
             with monkeypatch.context() as patch:
-                patch.setattr(_engine_pulse, "_PATIENCE_S", 60)
+                patch.setattr(pulse, "_PATIENCE_S", 60)
                 assert client.version() == client.version() == client.version() != ""
             assert asked.call_count == 1
             process.send_signal(signal.SIGSTOP)
             stack.callback(process.send_signal, signal.SIGCONT)
             wait_until("the hang", partial(is_stopped, process.pid))
             with monkeypatch.context() as patch, pytest.raises(EngineUnavailable):
-                patch.setattr(_engine_pulse, "ENGINE_HUNG_S", 1)
+                patch.setattr(pulse, "ENGINE_HUNG_S", 1)
                 client.version()
             process.send_signal(signal.SIGCONT)
 
 
 def test_a_start_or_a_signal_is_followed_by_a_check_that_executes_runc(monkeypatch) -> None:
-    monkeypatch.setattr(_engine_pulse, "_both_answer", lambda *_: True)
-    monkeypatch.setattr(_engine_pulse, "VERSION_VALID_S", 3600)
+    monkeypatch.setattr(pulse, "_both_answer", lambda *_: True)
+    monkeypatch.setattr(pulse, "VERSION_VALID_S", 3600)
     with closing(Engine("unix:///missing/docker.sock")) as client:
         client._settings = (None, {"containerd": "/missing/containerd.sock"})
         monkeypatch.setattr(client, "call", Mock())

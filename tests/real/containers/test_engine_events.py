@@ -8,9 +8,9 @@ from unittest.mock import Mock
 import pytest
 from docker import APIClient
 
-from fleet.workloads import HealthChanged
-from runners.containers import watch
-from runners.containers.engine import interrupt_stream
+from argosy.drivers.containers import watch
+from argosy.drivers.containers.engine.client import interrupt_stream
+from argosy_core.rules.workloads import HealthChanged
 
 from ...waiting import wait_until
 from ..engine import EngineHere
@@ -62,7 +62,7 @@ def test_health_is_followed_after_an_adoption_without_the_engine(make_host, engi
     old.end()
     engine.signal(signal.SIGSTOP)
     with monkeypatch.context() as patch:
-        patch.setattr("runners.containers.engine.QUERY_S_MAX", 1.0)
+        patch.setattr("argosy.drivers.containers.engine.client.QUERY_S_MAX", 1.0)
         unit = make_host().unit()
     engine.signal(signal.SIGCONT)
     await_health("healthy")

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.workloads import Ended
-from runners.containers import fence
-from runners.containers import port as containers
-from runners.machine.processes import stat_fields
+from argosy.drivers.containers import fence
+from argosy.drivers.containers import port as containers
+from argosy.drivers.machine.processes import stat_fields
+from argosy_core.rules.workloads import Ended
 
 from ...waiting import wait_until
 from .test_containers import Host, _gone, engine, guard_pid, host, make_host, pytestmark, write_lease
@@ -27,7 +27,7 @@ def test_the_host_kills_exclusive_containers_while_the_guard_is_stopped(
     """A host in a container may not see the processes of its engine."""
     monkeypatch.setattr(fence, "_STOPPED_S_MAX", 1000.0, raising=False)
     if not is_visible:
-        monkeypatch.setattr("runners.containers.handle.visible_start", lambda *_: "")
+        monkeypatch.setattr("argosy.drivers.containers.handle.visible_start", lambda *_: "")
     write_lease(tmp_path, 1000, 1000)
     unit = host.unit(fenced=True)
     unit.start(DEAF)

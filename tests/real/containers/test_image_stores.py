@@ -12,21 +12,21 @@ from typing import Any
 
 import pytest
 
-from cli.apps.folder import read_folder, units_of
-from cli.images import docker
-from cli.images.archive import open_archive
-from cli.images.project import fix_images
-from cli.images.push import Outcome
-from fleet.container.arguments import ImageSource
-from fleet.images import names
-from fleet.images.manifest import digest_of, runs_on
-from fleet.images.port import Download, LocalImage
-from fleet.unitfile.container.build_file import BuildFile
-from runners.containers.engine import Engine
-from runners.containers.port import Containers
-from runners.images.pulled import PulledImages
-from runners.images.space import Space
-from runners.machine.facts import architecture
+from argosy.cli.apps.projects.folder import read_folder, units_of
+from argosy.cli.images import docker
+from argosy.cli.images.archive import open_archive
+from argosy.cli.images.project import fix_images
+from argosy.cli.images.push import Outcome
+from argosy.drivers.containers.engine.client import Engine
+from argosy.drivers.containers.port import Containers
+from argosy.drivers.images.pulled import PulledImages
+from argosy.drivers.images.space import Space
+from argosy.drivers.machine.facts import architecture
+from argosy_core.rules.container.arguments import ImageSource
+from argosy_core.rules.images import names
+from argosy_core.rules.images.manifest import digest_of, runs_on
+from argosy_core.rules.images.port import Download, LocalImage
+from argosy_core.rules.unitfile.container.build_file import BuildFile
 
 from ...image_archives import tar_of, write_archive
 from ...mock_session import mock_session
@@ -175,8 +175,8 @@ def test_a_command_ships_its_own_image_when_another_job_takes_a_tag(
         return Outcome("localhost/ci/any", source, 0, 0, [])
 
     monkeypatch.setattr(docker, "_run", run_beside_other_job)
-    monkeypatch.setattr("cli.images.push.reused", reused)
-    monkeypatch.setattr("cli.images.platforms.DefaultPlatform.applied", lambda _, wanted: wanted)
+    monkeypatch.setattr("argosy.cli.images.push.reused", reused)
+    monkeypatch.setattr("argosy.cli.images.platforms.DefaultPlatform.applied", lambda _, wanted: wanted)
     fix_images(mock_session(call=lambda _: None), units_of(read_folder(tmp_path, "ci")).files, "ci", dry_run=True)
     tags = run("images", "--format={{.Repository}}").stdout
     with closing(engine.client()) as client:
@@ -189,7 +189,7 @@ def test_a_pull_ends_before_the_disk_is_full(
 ) -> None:
     layer, free, cleanings = tar_of({"large": b"data"}), [2**40], []
     image, blobs = pushed(write_archive(tmp_path / "in", [layer]))
-    monkeypatch.setattr("runners.images.pulled.space_of", lambda _: Space(free[0], reserve=2**28))
+    monkeypatch.setattr("argosy.drivers.images.pulled.space_of", lambda _: Space(free[0], reserve=2**28))
 
     def deliver(download: Download) -> None:
         if download.digest == digest_of(layer):

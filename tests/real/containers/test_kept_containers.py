@@ -10,13 +10,13 @@ from dataclasses import replace
 
 import pytest
 
-from fleet.container import arguments
-from fleet.container.kept import Keeping
-from fleet.unitfile import dialect, parser
-from fleet.workloads import Empty, Ended, Failed, Hello, Lost, Started
-from runners.container_guard import RECORD_FILE
-from runners.containers import engine_volumes
-from runners.containers.record import UNIT
+from argosy.drivers.container_guard import RECORD_FILE
+from argosy.drivers.containers.mounts import engine_volumes
+from argosy.drivers.containers.record import UNIT
+from argosy_core.rules.container import arguments
+from argosy_core.rules.container.kept import Keeping
+from argosy_core.rules.unitfile import dialect, parser
+from argosy_core.rules.workloads import Empty, Ended, Failed, Hello, Lost, Started
 
 from ...waiting import wait_until
 from ..engine import IMAGE, EngineHere

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from runners.machine import processes
+from argosy.drivers.machine import processes
 
 from ...waiting import PATIENCE_S
 from ..cluster import argosy_command, environment

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.workloads import Failed, Pulling
-from runners.containers import start
-from runners.containers.engine import EngineUnavailable, Refused
+from argosy.drivers.containers import start
+from argosy.drivers.containers.engine.client import EngineUnavailable, Refused
+from argosy_core.rules.workloads import Failed, Pulling
 
 from ..engine import IMAGE
 from .test_containers import WAITING, Host, engine, host, make_host, pytestmark

@@ -7,9 +7,9 @@ from concurrent.futures import Future
 
 import pytest
 
-from fleet.workloads import Empty, EngineSilent
-from runners.containers.engine import EngineUnavailable
-from runners.machine.processes import is_in_container
+from argosy.drivers.containers.engine.client import EngineUnavailable
+from argosy.drivers.machine.processes import is_in_container
+from argosy_core.rules.workloads import Empty, EngineSilent
 
 from ...waiting import PATIENCE_S, wait_until
 from ..engine import EngineHere

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from cli.provision import local_cluster
-from kernel.ports import EtcdChange, EtcdError, EtcdPair, EtcdRange
-from runners.storage.etcd import EtcdAccess, EtcdClient
+from argosy.cli.provision import local_cluster
+from argosy.drivers.storage.etcd import EtcdAccess, EtcdClient
+from kernel.ports.protocols import EtcdChange, EtcdError, EtcdPair, EtcdRange
 
 from ...conformance import suite
 from ...conformance.servers import debian_program, plain_variables

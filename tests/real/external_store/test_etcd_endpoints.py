@@ -9,8 +9,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from kernel.ports import EtcdChange, EtcdError
-from runners.storage.etcd import EtcdAccess, EtcdClient
+from argosy.drivers.storage.etcd import EtcdAccess, EtcdClient
+from kernel.ports.protocols import EtcdChange, EtcdError
 
 from .test_etcd_client import answer
 

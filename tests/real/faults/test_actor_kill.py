@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from cli.demo import application
-from cli.demo.traffic import Traffic, fetch
+from argosy.cli.demo import application
+from argosy.cli.demo.traffic import Traffic, fetch
 
 from ...chaos import Chaos, actors_of, kill, kinds_in_order, processes_of_units, serving
 from ...waiting import wait_until

@@ -17,15 +17,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from fleet.workloads import Empty, Ended, Started
-from runners import backstop
-from runners.container_guard import LOCK_FILE, FirstProcess
-from runners.containers.fence import ContainerFence
-from runners.fence import LeaseFile
-from runners.machine.processes import has_ended, start_time
-from runners.systemd import paths
-from runners.systemd.fence_service import FenceService
-from runners.units.labels import kill_marked
+from argosy.drivers import backstop
+from argosy.drivers.container_guard import LOCK_FILE, FirstProcess
+from argosy.drivers.containers.fence import ContainerFence
+from argosy.drivers.fence import LeaseFile
+from argosy.drivers.machine.processes import has_ended, start_time
+from argosy.drivers.systemd import paths
+from argosy.drivers.systemd.fence_service import FenceService
+from argosy.drivers.units.labels import kill_marked
+from argosy_core.rules.workloads import Empty, Ended, Started
 
 from ...waiting import wait_until
 from ..units.test_shim import SLEEP, Unit
@@ -114,7 +114,7 @@ def test_a_host_without_free_descriptors_keeps_the_last_deadline(
 def test_a_container_that_follows_its_storage_is_killed_only_without_a_guard(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runners.containers.fence._UNGUARDED_S_MAX", 0.01)
+    monkeypatch.setattr("argosy.drivers.containers.fence._UNGUARDED_S_MAX", 0.01)
     fence = ContainerFence(tmp_path, f"unix://{tmp_path}/no-engine.sock", "m")
     with subprocess.Popen(SLEEP) as database, subprocess.Popen(SLEEP) as exclusive:
         try:

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from brain import wal
+from argosy_core.store import wal
 
 from ...waiting import wait_until
 from ..cluster import Cluster
 
-_RECORD = struct.Struct("<II")  # length, checksum: the format is described in brain/wal.py
+_RECORD = struct.Struct("<II")  # length, checksum: the format is described in argosy_core/store/wal.py
 
 
 def _records(data: bytes) -> list[tuple[int, int]]:

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from brain import wal
+from argosy_core.store import wal
 
 from ...waiting import PATIENCE_S
 from ..cluster import wait_until
@@ -553,7 +553,7 @@ def _flip(path: Path, at: int) -> None:
 
 
 def _records(data: bytes) -> list[tuple[int, int]]:
-    """(start, end) of every record of a segment; the format is described in ``brain/wal.py``."""
+    """(start, end) of every record of a segment; the format is described in ``argosy_core/store/wal.py``."""
     out = []
     at = wal.HEADER_BYTES
     while at + 8 <= len(data) and (length := int.from_bytes(data[at : at + 4], "little")):

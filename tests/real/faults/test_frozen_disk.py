@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from fleet.workloads import Ended, Hello, Started
-from runners import container_guard
-from runners.containers.fence import ContainerFence
-from runners.fence import LeaseFile
-from runners.machine.processes import has_ended, start_time
-from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
+from argosy.drivers import container_guard
+from argosy.drivers.containers.fence import ContainerFence
+from argosy.drivers.fence import LeaseFile
+from argosy.drivers.machine.processes import has_ended, start_time
+from argosy.drivers.units.labels import DIRECTORY_VARIABLE, kill_marked
+from argosy_core.rules.workloads import Ended, Hello, Started
 
 from ...waiting import wait_until
 from ..units.test_shim import Unit

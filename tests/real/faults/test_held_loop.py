@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from actors.local.lease import LEASE_S
-from actors.stand_in.stand_in import HUNG_S
+from argosy.host.stand_in.stand_in import HUNG_S
 
 from ...waiting import wait_until
 from ..cluster import Cluster, running

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from runners import container_guard
-from runners.fence import LeaseFile
-from runners.machine.processes import has_ended, start_time
-from runners.shim.guard import __file__ as shim_file
-from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
+from argosy.drivers import container_guard
+from argosy.drivers.fence import LeaseFile
+from argosy.drivers.machine.processes import has_ended, start_time
+from argosy.drivers.shim.guard import __file__ as shim_file
+from argosy.drivers.units.labels import DIRECTORY_VARIABLE, kill_marked
 
 from ...waiting import wait_until
 

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from runners.fence import LeaseFile
+from argosy.drivers.fence import LeaseFile
 
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, alive

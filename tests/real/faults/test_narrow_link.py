@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.images.manifest import digest_of
+from argosy_core.rules.images.manifest import digest_of
 
 from ...image_archives import MIB, noise, write_archive
 from ...waiting import wait_until
@@ -26,7 +26,7 @@ EXCLUSIVE = "[Service]\nExecStart=/bin/sleep 9999\n[X-Fleet]\nMachineID=h2\n[X-A
 #: A host that, at SIGUSR2, requests the layers as its engine would, and writes each to a file.
 PULLING_HOST = """
 import asyncio, pathlib, runpy, signal, sys
-from runners.images.port import HostImages
+from argosy.drivers.images.port import HostImages
 
 serve = HostImages.serve
 

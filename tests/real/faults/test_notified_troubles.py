@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
-from ...recipients import Webhook, webhook
+from ...outside.recipients import Webhook, webhook
 from ...waiting import wait_until
 from ..cluster import STAYS
 from ..disks import filled, small_disk

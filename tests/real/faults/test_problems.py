@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from runners.machine.disk_check import MIB, DiskCheck
+from argosy.drivers.machine.disk_check import MIB, DiskCheck
 
 from ...waiting import wait_until
 from ..cluster import request

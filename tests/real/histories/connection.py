@@ -11,9 +11,9 @@ import h2.connection
 import h2.events
 import h2.exceptions
 
-from gateway.grpc.framing import framed
-from gateway.grpc.protobuf import CLASSES
-from gateway.v3.messages import SERVICES
+from argosy.gateway.grpc.framing import framed
+from argosy.gateway.grpc.protobuf import CLASSES
+from argosy.gateway.v3.messages import SERVICES
 
 from ..members import Members
 

@@ -8,9 +8,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cli import etcd
-from gateway.subscriptions import Batch, WatchSubscription
-from gateway.v3.call import Call
+from argosy.cli import etcd
+from argosy.gateway.subscriptions import Batch, WatchSubscription
+from argosy.gateway.v3.call import Call
 
 #: A defect of the delivery strikes at every revision that is a multiple of this.
 _PERIOD = 7

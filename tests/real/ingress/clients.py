@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from fleet.unitfile.execution import SEARCH_PATH
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
 
 from ...waiting import PATIENCE_S, wait_until
 

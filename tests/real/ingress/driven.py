@@ -11,24 +11,24 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from fleet.ingress._sign_on import login_name
-from fleet.ingress.address import Address
-from fleet.ingress.front import Front
-from fleet.ingress.maintenance_page import MaintenancePage
-from fleet.ingress.offers import Protection
-from fleet.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
-from fleet.ingress.records import UNIT
-from fleet.ingress.request_log import Request, Search
-from fleet.ingress.unit import DIRECTORY_VARIABLE, unit_file
-from fleet.unitfile import parser
-from fleet.unitfile.execution import SEARCH_PATH
-from fleet.unitfile.ingress import routes
-from fleet.unitfile.ingress.passwords import Users
-from fleet.unitfile.ingress.route_options import RouteOptions
-from kernel.atomic_file import write_atomically
-from runners.ingress.port import HaproxyPort
-from runners.machine.interfaces import unused_port
-from runners.units.credentials import Credentials
+from argosy.drivers.ingress.port import HaproxyPort
+from argosy.drivers.machine.interfaces import unused_port
+from argosy.drivers.units.credentials import Credentials
+from argosy_core.rules.ingress.address import Address
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.haproxy.request_log import Request, Search
+from argosy_core.rules.ingress.haproxy.sign_on import login_name
+from argosy_core.rules.ingress.haproxy.unit import DIRECTORY_VARIABLE, unit_file
+from argosy_core.rules.ingress.maintenance_page import MaintenancePage
+from argosy_core.rules.ingress.offers import Protection
+from argosy_core.rules.ingress.proxy import Applied, Layout, ProxyError, Server, Statistics, Wanted
+from argosy_core.rules.ingress.records import UNIT
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
+from argosy_core.rules.unitfile.ingress import routes
+from argosy_core.rules.unitfile.ingress.passwords import Users
+from argosy_core.rules.unitfile.ingress.route_options import RouteOptions
+from kernel.util.atomic_file import write_atomically
 
 from ...waiting import PATIENCE_S, wait_until
 from ..network.current_engine import unpacked

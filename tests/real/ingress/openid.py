@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
-from runners.machine.interfaces import unused_port
+from argosy.drivers.machine.interfaces import unused_port
 
 from ... import conda
 from ...waiting import wait_until

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
 
-from ... import pki
+from ...outside import pki
 from ...waiting import wait_until
 from ..cluster import STAYS
 from ..network.site import Site, missing, running_site

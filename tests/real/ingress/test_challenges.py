@@ -6,10 +6,10 @@ import socket
 
 import pytest
 
-from fleet.ingress.challenges import PROBE_PREFIX
-from fleet.ingress.front import Front
-from fleet.ingress.maintenance_page import MaintenancePage
-from fleet.unitfile.ingress.routes import CHALLENGES
+from argosy_core.rules.ingress.challenges import PROBE_PREFIX
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.maintenance_page import MaintenancePage
+from argosy_core.rules.unitfile.ingress.routes import CHALLENGES
 
 from ...waiting import PATIENCE_S
 from .clients import get, needs_haproxy

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from cli.provision import local_cluster
-from fleet.ingress.proxy import ProxyError
-from fleet.ingress.records import UNIT
-from runners.ingress.control import Control
-from runners.units.credentials import Credentials
+from argosy.cli.provision import local_cluster
+from argosy.drivers.ingress.control import Control
+from argosy.drivers.units.credentials import Credentials
+from argosy_core.rules.ingress.proxy import ProxyError
+from argosy_core.rules.ingress.records import UNIT
 
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, Cluster, run_argosy, running, signal_process

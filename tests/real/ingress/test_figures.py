@@ -8,14 +8,14 @@ from contextlib import ExitStack
 
 import pytest
 
-from fleet.figures._requests import RequestMeter
-from fleet.ingress._gaps import Gaps
-from fleet.ingress._hangs import HANG_S, Load, loads_of
-from fleet.ingress._hangs import Site as FollowedSite
-from fleet.ingress._passes import REFUSED_HEADER
-from fleet.ingress._silent_routes import SILENT_S, SilentRoutes
-from fleet.ingress.records import RouteRecord
-from fleet.unitfile.execution import SEARCH_PATH
+from argosy_core.rules.figures.requests import RequestMeter
+from argosy_core.rules.ingress.haproxy.passes import REFUSED_HEADER
+from argosy_core.rules.ingress.outages.gaps import Gaps
+from argosy_core.rules.ingress.outages.hangs import HANG_S, Load, loads_of
+from argosy_core.rules.ingress.outages.hangs import Site as FollowedSite
+from argosy_core.rules.ingress.outages.silent_routes import SILENT_S, SilentRoutes
+from argosy_core.rules.ingress.records import RouteRecord
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import get, needs_haproxy

@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from fleet.ingress.listeners import READY_PATH
+from argosy_core.rules.ingress.haproxy.listeners import READY_PATH
 
 from ...waiting import PATIENCE_S, wait_until
 from ..network import clients

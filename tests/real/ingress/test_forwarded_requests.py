@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from fleet.ingress import haproxy
-from fleet.ingress.proxy import Server
-from fleet.unitfile.execution import SEARCH_PATH
-from fleet.unitfile.ingress.route_options import RouteOptions
-from runners.ingress import workers
-from runners.ingress.control import SERVERS, Control
-from runners.machine.interfaces import unused_port
+from argosy.drivers.ingress import workers
+from argosy.drivers.ingress.control import SERVERS, Control
+from argosy.drivers.machine.interfaces import unused_port
+from argosy_core.rules.ingress.haproxy import config
+from argosy_core.rules.ingress.proxy import Server
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
+from argosy_core.rules.unitfile.ingress.route_options import RouteOptions
 
 from ...browser import chromium
 from ...waiting import PATIENCE_S, wait_until
@@ -71,7 +71,7 @@ class Shop(ThreadingHTTPServer):
         """Let the driver act, and return for how long HAProxy's checks have been failing."""
         self.ingress.apply()
         control = Control(Path(self.ingress.port.directory))
-        rows = control.table(SERVERS, ("status", "lastchg"), haproxy.backend_name(self.host))
+        rows = control.table(SERVERS, ("status", "lastchg"), config.backend_name(self.host))
         return max((int(seconds) for status, seconds in rows if status.startswith("DOWN")), default=0)
 
 

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from fleet.ingress import haproxy, waiting_room
-from fleet.ingress.proxy import Server
-from fleet.unitfile.execution import SEARCH_PATH
-from fleet.unitfile.ingress.route_options import RouteOptions
-from runners.ingress.control import BACKENDS, SERVERS, Control
-from runners.machine.interfaces import unused_port
+from argosy.drivers.ingress.control import BACKENDS, SERVERS, Control
+from argosy.drivers.machine.interfaces import unused_port
+from argosy_core.rules.ingress.haproxy import config, waiting_room
+from argosy_core.rules.ingress.proxy import Server
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
+from argosy_core.rules.unitfile.ingress.route_options import RouteOptions
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import Client, Reply, event_stream, finish, get, hold, needs_haproxy, websocket
@@ -59,7 +59,7 @@ def waiting_post(ingress: Ingress, host: str, body: bytes = b"order") -> Future[
     threads, control = ThreadPoolExecutor(1), Control(Path(ingress.port.directory))
     reply = threads.submit(post, ingress, host, body)
     threads.shutdown(wait=False)
-    backend = haproxy.backend_name(host)
+    backend = config.backend_name(host)
     wait_until("the request", lambda: reply.done() or control.table(BACKENDS, ("scur",), backend) == [["1"]])
     assert not reply.done()
     return reply
@@ -74,8 +74,8 @@ def test_a_post_waits_for_the_next_instance_and_arrives_once(ingress: Ingress) -
     assert reply.result(PATIENCE_S).seen["name"] == "next"
     assert (ingress.backend("previous").bodies, ingress.backend("next").bodies) == ([], [ORDER])
     wait_until("the counts", lambda: ingress.statistics().routes["wait.test"] == ((0, 1, 0, 0, 0), 1))
-    servers = Control(Path(ingress.port.directory)).table(SERVERS, ("svname",), haproxy.backend_name("wait.test"))
-    assert [haproxy.instance_of(name) for (name,) in servers] == [haproxy.HOLD, "next"]
+    servers = Control(Path(ingress.port.directory)).table(SERVERS, ("svname",), config.backend_name("wait.test"))
+    assert [config.instance_of(name) for (name,) in servers] == [config.HOLD, "next"]
 
 
 def test_it_also_waits_until_that_instance_listens(ingress: Ingress) -> None:
@@ -114,8 +114,8 @@ def test_a_held_request_outlives_reloads(ingress: Ingress) -> None:
 def await_room(ingress: Ingress, host: str, count: int) -> None:
     """Wait until so many requests of a route are in the waiting room."""
     control = Control(Path(ingress.port.directory))
-    row = [haproxy.HOLD, str(count)]
-    wait_until("held requests", lambda: row in control.table(SERVERS, ("svname", "scur"), haproxy.backend_name(host)))
+    row = [config.HOLD, str(count)]
+    wait_until("held requests", lambda: row in control.table(SERVERS, ("svname", "scur"), config.backend_name(host)))
 
 
 def test_a_paused_route_finishes_its_requests_and_forwards_each_new_one_once(
@@ -126,7 +126,7 @@ def test_a_paused_route_finishes_its_requests_and_forwards_each_new_one_once(
     ingress.options[host] = RouteOptions(is_sticky=True, timeout_s=600)
     ingress.route(host, "healthy")
     (server,) = ingress.servers[host]
-    cookie = f"argosy-{haproxy.backend_name(host)[-16:-8]}={haproxy.server_name(server)}"
+    cookie = f"argosy-{config.backend_name(host)[-16:-8]}={config.server_name(server)}"
     in_flight = hold(ingress.http, host)
     with websocket(ingress.http, host), ThreadPoolExecutor() as threads:
         ingress.paused.add(host)
@@ -238,8 +238,8 @@ def test_held_requests_leave_connections_for_other_routes(
 
 
 def test_without_lua_nothing_is_held(tmp_path: Path, search_path: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    whole = haproxy.configuration
-    monkeypatch.setattr(haproxy, "configuration", lambda *given: whole(*given).replace("feature(LUA)", "0"))
+    whole = config.configuration
+    monkeypatch.setattr(config, "configuration", lambda *given: whole(*given).replace("feature(LUA)", "0"))
     with ExitStack() as stack:
         alone = Ingress(tmp_path, stack, search_path)
         alone.held.add("plain.test")
@@ -330,6 +330,6 @@ def test_no_request_enters_an_idle_connection_to_a_dead_machine(ingress: Ingress
         lose(ingress, host, server, is_removed_first)
         held = threads.submit(client.send, "/", b"order")
         wait_until("the open request to be ended", lambda: ingress.apply() and unanswered.done())
-        assert [haproxy.HOLD, "1"] in control.table(SERVERS, ("svname", "scur"), haproxy.backend_name(host))
+        assert [config.HOLD, "1"] in control.table(SERVERS, ("svname", "scur"), config.backend_name(host))
         ingress.route(host, "successor")
         assert held.result(PATIENCE_S).seen["name"] == "successor"

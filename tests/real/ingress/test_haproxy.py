@@ -20,12 +20,12 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from h2.connection import H2Connection
 from h2.events import DataReceived, StreamEnded
 
-from fleet.ingress.address import Address
-from fleet.ingress.haproxy import DEFAULT_CERTIFICATE, Machine
-from fleet.ingress.proxy import Applied, ProxyError, Server
-from runners.ingress import driver, requirements
-from runners.ingress.control import Control
-from runners.machine.interfaces import unused_port
+from argosy.drivers.ingress import driver, requirements
+from argosy.drivers.ingress.control import Control
+from argosy.drivers.machine.interfaces import unused_port
+from argosy_core.rules.ingress.address import Address
+from argosy_core.rules.ingress.haproxy.config import DEFAULT_CERTIFICATE, Machine
+from argosy_core.rules.ingress.proxy import Applied, ProxyError, Server
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import Client, Traffic, finish, get, hold, needs_haproxy, tls_socket, websocket

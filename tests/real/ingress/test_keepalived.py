@@ -16,19 +16,19 @@ import pytest
 from msgspec.structs import replace
 
 from actors.local.lease import RESTART_S
-from cli.demo.lab.network import in_network
-from fleet.ingress import keepalived
-from fleet.ingress.address import Address
-from fleet.ingress.floating import FLOATING_UNIT, Floating, Holding, Share
-from fleet.ingress.front import Front
-from fleet.ingress.proxy import ProxyError
-from fleet.ingress.unit import DIRECTORY_VARIABLE
-from fleet.unitfile import parser
-from fleet.unitfile.execution import SEARCH_PATH
-from kernel.atomic_file import write_atomically
-from runners.fence import LeaseFile, boottime
-from runners.ingress.announcer import KeepalivedPort
-from runners.ingress.control import Control
+from argosy.cli.demo.lab.network import in_network
+from argosy.drivers.fence import LeaseFile, boottime
+from argosy.drivers.ingress.announcer import KeepalivedPort
+from argosy.drivers.ingress.control import Control
+from argosy_core.rules.ingress import keepalived
+from argosy_core.rules.ingress.address import Address
+from argosy_core.rules.ingress.floating import FLOATING_UNIT, Floating, Holding, Share
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.haproxy.unit import DIRECTORY_VARIABLE
+from argosy_core.rules.ingress.proxy import ProxyError
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
+from kernel.util.atomic_file import write_atomically
 
 from ...waiting import wait_until
 from ..namespaces import Network, missing

@@ -17,14 +17,14 @@ from pathlib import Path
 import pytest
 from h2.connection import H2Connection
 
-from fleet.ingress.address import Address
-from fleet.ingress.front import Front
-from fleet.ingress.listeners import READY_PATH
-from fleet.ingress.proxy import Server
-from fleet.ingress.request_log import RINGS, Request
-from fleet.unitfile.execution import SEARCH_PATH
-from runners.ingress.control import Control
-from runners.steering.alive import is_alive
+from argosy.drivers.ingress.control import Control
+from argosy.drivers.steering.alive import is_alive
+from argosy_core.rules.ingress.address import Address
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.haproxy.listeners import READY_PATH
+from argosy_core.rules.ingress.haproxy.request_log import RINGS, Request
+from argosy_core.rules.ingress.proxy import Server
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import Client, get, needs_haproxy, tls_socket

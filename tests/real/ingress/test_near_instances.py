@@ -8,12 +8,12 @@ from itertools import pairwise
 
 import pytest
 
-from fleet.ingress.proxy import Server
-from fleet.ingress.table import NEAR_WEIGHT, prefer_near
-from fleet.network import translation
-from fleet.network.names_table import Instance, Service
-from fleet.unitfile.execution import SEARCH_PATH
-from runners.machine.interfaces import unused_port
+from argosy.drivers.machine.interfaces import unused_port
+from argosy_core.rules.ingress.proxy import Server
+from argosy_core.rules.ingress.table import NEAR_WEIGHT, prefer_near
+from argosy_core.rules.network import translation
+from argosy_core.rules.network.names_table import Instance, Service
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
 
 from ..network.packets import CONFIG, SUBNET, nft, routing
 from ..network.site import missing

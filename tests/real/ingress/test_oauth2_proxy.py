@@ -6,7 +6,7 @@ import json
 from contextlib import ExitStack
 from pathlib import Path
 
-from fleet.ingress.proxy import Server
+from argosy_core.rules.ingress.proxy import Server
 
 from ...browser import chromium
 from ...waiting import PATIENCE_S

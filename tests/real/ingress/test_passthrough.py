@@ -11,11 +11,11 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from fleet.ingress.front import Front
-from fleet.ingress.listeners import READY_PATH
-from fleet.ingress.proxy import Server
-from fleet.unitfile.execution import SEARCH_PATH
-from fleet.unitfile.ingress import routes
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.haproxy.listeners import READY_PATH
+from argosy_core.rules.ingress.proxy import Server
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
+from argosy_core.rules.unitfile.ingress import routes
 
 from ...waiting import PATIENCE_S, wait_until
 from .backend import Backend

@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote
 
 import pytest
 
-from fleet.ingress.proxy import Server
+from argosy_core.rules.ingress.proxy import Server
 
 from .clients import Client, get, needs_haproxy
 from .driven import Ingress

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.provision.local_cluster import INGRESS_HTTPS
-from runners.machine.interfaces import unused_port
+from argosy.cli.provision.local_cluster import INGRESS_HTTPS
+from argosy.drivers.machine.interfaces import unused_port
 
 from ...waiting import wait_until
 from ..pebble import INSTALLED, pebble

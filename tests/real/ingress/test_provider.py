@@ -10,13 +10,13 @@ from unittest import mock
 
 import pytest
 
+from argosy.cli.demo.lab.network import in_network
+from argosy_core.rules.steering.probes import MISSES_MAX
 from bench.storage.machines import stopped
-from cli.demo.lab.network import in_network
-from fleet.steering.probes import MISSES_MAX
 
-from ...clouds import READ_ONLY_TOKEN, TOKEN
-from ...knot import SECRET, ZONE, knot
 from ...manual import ROOT, commands
+from ...outside.clouds import READ_ONLY_TOKEN, TOKEN
+from ...outside.knot import SECRET, ZONE, knot
 from ...waiting import wait_until
 from ..network import clients
 from ..network.site import missing, running_site

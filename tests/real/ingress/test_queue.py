@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from fleet.ingress import request_log, waiting_room
-from fleet.ingress.haproxy import backend_name
-from fleet.ingress.proxy import Server
-from fleet.unitfile.ingress.route_options import RouteOptions
-from runners.ingress.control import SERVERS, Control
+from argosy.drivers.ingress.control import SERVERS, Control
+from argosy_core.rules.ingress.haproxy import request_log, waiting_room
+from argosy_core.rules.ingress.haproxy.config import backend_name
+from argosy_core.rules.ingress.proxy import Server
+from argosy_core.rules.unitfile.ingress.route_options import RouteOptions
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import needs_haproxy

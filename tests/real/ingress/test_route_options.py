@@ -16,18 +16,18 @@ import bcrypt
 import grpc
 import pytest
 
-from fleet.ingress import haproxy, route_rules
-from fleet.ingress.front import Front
-from fleet.ingress.listeners import READY_PATH
-from fleet.ingress.maintenance_page import DEFAULT_HTML, PAGE_BYTES_MAX, MaintenancePage
-from fleet.ingress.proxy import Applied, Server
-from fleet.ingress.unit import CONFIG
-from fleet.unitfile.ingress import routes
-from fleet.unitfile.ingress.passwords import Users, users_in
-from fleet.unitfile.ingress.routes import Tls
-from runners.ingress import driver, tcp_ports, trial
-from runners.ingress.control import SERVERS, Control
-from runners.machine.interfaces import unused_port
+from argosy.drivers.ingress import driver, tcp_ports, trial
+from argosy.drivers.ingress.control import SERVERS, Control
+from argosy.drivers.machine.interfaces import unused_port
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.haproxy import config, route_rules
+from argosy_core.rules.ingress.haproxy.listeners import READY_PATH
+from argosy_core.rules.ingress.haproxy.unit import CONFIG
+from argosy_core.rules.ingress.maintenance_page import DEFAULT_HTML, PAGE_BYTES_MAX, MaintenancePage
+from argosy_core.rules.ingress.proxy import Applied, Server
+from argosy_core.rules.unitfile.ingress import routes
+from argosy_core.rules.unitfile.ingress.passwords import Users, users_in
+from argosy_core.rules.unitfile.ingress.routes import Tls
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import Traffic, finish, get, hold, needs_haproxy
@@ -84,8 +84,8 @@ def login(password: str) -> str:
 
 
 def await_held(ingress: Ingress, route: str) -> None:
-    control, backend = Control(Path(ingress.port.directory)), haproxy.backend_name(route)
-    wait_until("a held request", lambda: [haproxy.HOLD, "1"] in control.table(SERVERS, ("svname", "scur"), backend))
+    control, backend = Control(Path(ingress.port.directory)), config.backend_name(route)
+    wait_until("a held request", lambda: [config.HOLD, "1"] in control.table(SERVERS, ("svname", "scur"), backend))
 
 
 def test_a_redirect_keeps_path_and_query_and_needs_no_instance(ingress: Ingress) -> None:
@@ -337,7 +337,7 @@ def test_a_port_in_use_delays_no_other_route(ingress: Ingress, monkeypatch: pyte
     monkeypatch.setattr(tcp_ports, "FREE_S", 3600.0)
     with socket.create_server(("127.0.0.1", port := unused_port())):
         with pytest.MonkeyPatch.context() as earlier:  # 0.3.0 gives the route a backend, and opens no port
-            for module in (haproxy, tcp_ports):
+            for module in (config, tcp_ports):
                 earlier.setattr(module, "tcp_port", lambda _: 0)
             serve(ingress, f"tcp:{port}", "late")
         assert f"port {port} is in use" in serve(ingress, "beside.test", "late").problem

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from fleet.ingress import haproxy
-from fleet.ingress.proxy import Server
-from fleet.unitfile.execution import SEARCH_PATH
-from runners.ingress.workers import CurrentWorker
-from runners.network.programs import run_program
+from argosy.drivers.ingress.workers import CurrentWorker
+from argosy.drivers.network.programs import run_program
+from argosy_core.rules.ingress.haproxy import config
+from argosy_core.rules.ingress.proxy import Server
+from argosy_core.rules.unitfile.execution import SEARCH_PATH
 
 from ...waiting import PATIENCE_S, wait_until
 from ..network.packets import nft, own_namespace
@@ -64,7 +64,7 @@ def is_dropped_after_a_request(ingress: Ingress) -> bool:
 def test_only_visitors_and_failures_cause_checks(
     tmp_path: Path, monkeypatch, version: int, is_added_at_runtime: bool
 ) -> None:
-    monkeypatch.setattr(haproxy, "ROUTE_CHECKS_PER_S", 0.0001)  # No regular check is due during the test.
+    monkeypatch.setattr(config, "ROUTE_CHECKS_PER_S", 0.0001)  # No regular check is due during the test.
     search_path = version_3() if version == 3 else SEARCH_PATH
     with own_namespace(), ExitStack() as stack:
         run_program(["ip", "link", "set", "lo", "up"])
@@ -95,7 +95,7 @@ def test_only_visitors_and_failures_cause_checks(
 
 
 def test_a_replacement_at_the_same_address_does_not_inherit_a_passed_check(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(haproxy, "ROUTE_CHECKS_PER_S", 0.0001)
+    monkeypatch.setattr(config, "ROUTE_CHECKS_PER_S", 0.0001)
     with ExitStack() as stack:
         ingress = Ingress(tmp_path, stack)
         ingress.shares_checks = True
@@ -113,7 +113,7 @@ def test_a_replacement_at_the_same_address_does_not_inherit_a_passed_check(tmp_p
 
 
 def test_the_last_instance_is_checked_at_once_when_its_machine_loses_its_lease(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(haproxy, "ROUTE_CHECKS_PER_S", 0.0001)
+    monkeypatch.setattr(config, "ROUTE_CHECKS_PER_S", 0.0001)
     with ExitStack() as stack:
         ingress = Ingress(tmp_path, stack)
         ingress.shares_checks = True

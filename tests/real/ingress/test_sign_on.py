@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from fleet.ingress import _sign_on, haproxy
-from runners.machine.interfaces import unused_port
+from argosy.drivers.machine.interfaces import unused_port
+from argosy_core.rules.ingress.haproxy import config, sign_on
 
 from ...waiting import PATIENCE_S, wait_until
 from .clients import Client, get, needs_haproxy, websocket
@@ -126,7 +126,7 @@ def test_any_other_answer_goes_to_the_visitor_and_none_is_cached(ingress: Ingres
     ingress.guard("refused.test", login.server_port)
     cookies = ["state=1; Path=/", "nonce=2"]
     headers = [("Location", "https://login.test/start"), *(("Set-Cookie", cookie) for cookie in cookies)]
-    page = b"p" * (_sign_on.REFUSAL_BYTES_MAX - 1000)
+    page = b"p" * (sign_on.REFUSAL_BYTES_MAX - 1000)
     with closing(HTTPConnection("127.0.0.1", ingress.http, timeout=PATIENCE_S)) as connection:
         for status, body, shown in [
             (302, b"", b""),
@@ -181,7 +181,7 @@ def test_without_an_answer_the_visitor_gets_503(
     search_path: str,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_sign_on, "ANSWER_S", 1)
+    monkeypatch.setattr(sign_on, "ANSWER_S", 1)
     with ExitStack() as stack:
         alone = Ingress(tmp_path, stack, search_path)
         silent = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
@@ -196,8 +196,8 @@ def test_without_an_answer_the_visitor_gets_503(
 
 
 def test_without_lua_nobody_is_admitted(tmp_path: Path, login: Login, monkeypatch: pytest.MonkeyPatch) -> None:
-    whole = haproxy.configuration
-    monkeypatch.setattr(haproxy, "configuration", lambda *given: whole(*given).replace("feature(LUA)", "0"))
+    whole = config.configuration
+    monkeypatch.setattr(config, "configuration", lambda *given: whole(*given).replace("feature(LUA)", "0"))
     with ExitStack() as stack:
         alone = Ingress(tmp_path, stack)
         alone.guard("plain.test", login.server_port)

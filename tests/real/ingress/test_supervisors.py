@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.provision import local_cluster
-from fleet.ingress.records import UNIT
+from argosy.cli.provision import local_cluster
+from argosy_core.rules.ingress.records import UNIT
 
 from ...waiting import PATIENCE_S, wait_until
 from ..booted import ROOT, Booted, missing

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cli.commands.demo import demo
-from cli.demo.lab.cluster import NAMES, Cluster, missing, missing_for_storage
-from cli.demo.wordpress import play
-from cli.demo.wordpress.blog import HOST, TITLE
+from argosy.cli.commands.demo import demo
+from argosy.cli.demo.lab.cluster import NAMES, Cluster, missing, missing_for_storage
+from argosy.cli.demo.wordpress import play
+from argosy.cli.demo.wordpress.blog import HOST, TITLE
 
 from ... import docker_compose
 from ...test_tidy import ROOT

@@ -10,8 +10,8 @@ from typing import Any
 
 import yaml
 
-from cli.demo.lab.machine import Machine
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.network import in_network
 
 from ... import real_etcd
 from ...conformance.environment import etcd_under_test

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from brain import wal
+from argosy_core.store import wal
 
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import Cluster, argosy_command, environment, port_offset, request, run_argosy

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
-from kernel.replicated import Stored
-from runners.ceph.clients.volumes import CephVolumes
-from runners.ceph.helper import OPERATION_S, REQUEST_S, Helper
+from argosy.cli.demo.lab.network import in_network
+from argosy.drivers.ceph.clients.volumes import CephVolumes
+from argosy.drivers.ceph.helper import OPERATION_S, REQUEST_S, Helper
+from kernel.ports.replicated import Stored
 
 from ..standalone_ceph import StandaloneCeph, install
 from .user_mode import CEPH_VARIABLE, MAKE_TAP, OUTSIDE

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from kernel.replicated import Stored
-from runners.ceph.clients.volumes import CephVolumes
+from argosy.drivers.ceph.clients.volumes import CephVolumes
+from kernel.ports.replicated import Stored
 
 MIB, COMMITS = 1 << 20, 20
 POSTGRES, SQLITE, CONTROL, UPLOADS = Stored("pg"), Stored("sqlite"), Stored("control"), Stored("uploads", "shared")

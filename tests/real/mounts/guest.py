@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from kernel.replicated import Stored
-from runners.ceph.clients.mount_table import mount_at
-from runners.ceph.clients.volumes import CephVolumes
-from runners.ceph.servers.memory import LockedCode
+from argosy.drivers.ceph.clients.mount_table import mount_at
+from argosy.drivers.ceph.clients.volumes import CephVolumes
+from argosy.drivers.ceph.servers.memory import LockedCode
+from kernel.ports.replicated import Stored
 
 from ...waiting import wait_until
 from ..standalone_ceph import StandaloneCeph

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kernel.replicated import Stored
+from kernel.ports.replicated import Stored
 
 from ..standalone_ceph import install
 from .databases import COMMITS, CONTROL, DEFAULT, SQLITE, UPLOADS, mounted, postgres

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 
-from kernel.replicated import Stored
+from kernel.ports.replicated import Stored
 
 from ..standalone_ceph import ROOT
 from .test_volumes import mounted

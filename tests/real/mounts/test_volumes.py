@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
-from host import removal
-from kernel.replicated import Attachment, StorageError, StorageTimeout, Stored, successor
-from runners.ceph import helper
-from runners.ceph.clients import block, shared, writeback
-from runners.ceph.clients.mount_table import mount_at
-from runners.ceph.clients.place import Place
-from runners.ceph.clients.programs import ENVIRONMENT
-from runners.ceph.clients.volumes import CephVolumes
+from argosy.cli.demo.lab.network import in_network
+from argosy.drivers.ceph import helper
+from argosy.drivers.ceph.clients import block, shared, writeback
+from argosy.drivers.ceph.clients.mount_table import mount_at
+from argosy.drivers.ceph.clients.place import Place
+from argosy.drivers.ceph.clients.programs import ENVIRONMENT
+from argosy.drivers.ceph.clients.volumes import CephVolumes
+from argosy.host import removal
+from kernel.ports.replicated import Attachment, StorageError, StorageTimeout, Stored, successor
 
 from ...waiting import wait_until
 from ..network.current_engine import unpacked

@@ -9,8 +9,8 @@ import dns.query
 import pytest
 from dns.rcode import Rcode
 
-from cli.provision.local_cluster import DNS
-from host.config import ConfigError, load
+from argosy.cli.provision.local_cluster import DNS
+from argosy.host.config import ConfigError, load
 
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, processes_of, running

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from fleet.unitfile.execution import Setup
-from fleet.unitfile.native import Native
-from fleet.workloads import Process
-from runners.network.names import copy_nsswitch
-from runners.systemd import unit_file
+from argosy.drivers.network.names import copy_nsswitch
+from argosy.drivers.systemd import unit_file
+from argosy_core.rules.unitfile.directives.native import Native
+from argosy_core.rules.unitfile.execution import Setup
+from argosy_core.rules.workloads import Process
 
 from ...waiting import wait_until
 from ..booted import Booted, missing
@@ -22,8 +22,8 @@ pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs 
 #: Run in a mount namespace of the test, whose mounts are shared as on a machine with systemd.
 MACHINE = """
 import os, subprocess, sys
-from runners.shim.child import libc
-from runners.shim.resolver import use_resolv_conf
+from argosy.drivers.shim.child import libc
+from argosy.drivers.shim.mounts import use_resolv_conf
 conf, target = sys.argv[1:]
 subprocess.run(["mount", "--make-rshared", "/"], check=True)
 before = open("/etc/resolv.conf").read()

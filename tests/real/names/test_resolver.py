@@ -19,16 +19,16 @@ import dns.rrset
 import pytest
 from dns.rcode import Rcode
 
-from fleet.network.names_port import Demand
-from fleet.network.names_table import Change, Client, Instance, NetworkNames, Scope, Service, ServicePort
-from runners.machine.interfaces import unused_port
-from runners.machine.processes import parent_of
-from runners.network import check, resolver_keeper
-from runners.network.names import HostNames
-from runners.resolver import protocol
-from runners.resolver.clients import LocalSources
-from runners.resolver.messages import code_of
-from runners.units.labels import kill_marked
+from argosy.drivers.machine.interfaces import unused_port
+from argosy.drivers.machine.processes import parent_of
+from argosy.drivers.network import check, resolver_keeper
+from argosy.drivers.network.names import HostNames
+from argosy.drivers.resolver import protocol
+from argosy.drivers.resolver.clients import LocalSources
+from argosy.drivers.resolver.messages import code_of
+from argosy.drivers.units.labels import kill_marked
+from argosy_core.rules.network.names_port import Demand
+from argosy_core.rules.network.names_table import Change, Client, Instance, NetworkNames, Scope, Service, ServicePort
 
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import processes_of

@@ -17,7 +17,7 @@ import dns.exception
 import dns.message
 import dns.query
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ...waiting import PATIENCE_S, wait_until
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from cli.demo.lab import machine as lab
-from cli.demo.lab.machine import child_of
+from argosy.cli.demo.lab import machine as lab
+from argosy.cli.demo.lab.machine import child_of
 
 from ... import restic
 from ..engine import SEARCH_PATH

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from fleet.network.records import BRIDGE, Mode, NetworkConfig
-from runners.network.programs import run_program
+from argosy.drivers.network.programs import run_program
+from argosy_core.rules.network.records import BRIDGE, Mode, NetworkConfig
 
 from ...waiting import PATIENCE_S
 

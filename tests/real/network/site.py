@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from runners.units.shipped_files import root_of
+from argosy.drivers.units.shipped_files import root_of
 
 from ...waiting import PATIENCE_S, wait_until
 from .. import engine, namespaces

@@ -13,11 +13,11 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from fleet.network import isolation, seal, translation
-from fleet.network.differences import Stamp
-from fleet.network.names_table import Instance, Service, ServicePort
-from fleet.network.port import NetworkError
-from runners.network import firewall, sealed_namespace
+from argosy.drivers.network import firewall, sealed_namespace
+from argosy_core.rules.network import isolation, seal, translation
+from argosy_core.rules.network.differences import Stamp
+from argosy_core.rules.network.names_table import Instance, Service, ServicePort
+from argosy_core.rules.network.port import NetworkError
 
 from ...sim.seeds import repeats
 from ...waiting import PATIENCE_S

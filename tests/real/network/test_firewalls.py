@@ -11,14 +11,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from cli import reach
-from cli.doctor import entrances
-from cli.provision import addition
-from runners.machine.firewall import firewall_kind
-from runners.network.engine_rules import LOST, UNSUPPORTED, EngineRules
-from runners.network.programs import run_program
+from argosy.cli import reach
+from argosy.cli.doctor import entrances
+from argosy.cli.provision import addition
+from argosy.drivers.machine.firewall import firewall_kind
+from argosy.drivers.network.engine_rules import LOST, UNSUPPORTED, EngineRules
+from argosy.drivers.network.programs import run_program
 
-from ...cli.provision.test_ssh_install import WANTED, Here
+from ...argosy.cli.provision.test_ssh_install import WANTED, Here
 from ...mock_session import mock_session
 from ..namespaces import Apart, Network, missing
 
@@ -103,8 +103,8 @@ def test_the_commands_for_plain_iptables_open_the_ports_also_after_a_reboot(
 
 
 def test_a_host_knows_the_tool_of_its_firewall(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runners.machine.firewall._UFW_SETTINGS", settings := tmp_path / "ufw.conf")
-    monkeypatch.setattr("runners.machine.firewall.SAVED_RULES", saved := tmp_path / "rules.v4")
+    monkeypatch.setattr("argosy.drivers.machine.firewall._UFW_SETTINGS", settings := tmp_path / "ufw.conf")
+    monkeypatch.setattr("argosy.drivers.machine.firewall.SAVED_RULES", saved := tmp_path / "rules.v4")
     assert firewall_kind() == "iptables"
     saved.touch()
     settings.write_text("ENABLED=no\n")

@@ -18,7 +18,7 @@ from .test_container_networks import get, is_blocked, server
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 RESERVING = """\
-from fleet.network import attachments
+from argosy_core.rules.network import attachments
 
 usable = attachments._usable
 attachments._usable = lambda *given: tuple(one for one in usable(*given) if int(one.rpartition(".")[2]) < 6)

@@ -11,8 +11,8 @@ from .. import namespaces
 
 PROGRAM = """
 import subprocess, sys
-from runners.network._kernel_view import KernelView
-from runners.network.links import read_links, read_routes
+from argosy.drivers.network.kernel_view import KernelView
+from argosy.drivers.network.links import read_links, read_routes
 
 def ip(line):
     subprocess.run(["ip", *line.split()], check=True)

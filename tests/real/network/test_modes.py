@@ -21,11 +21,11 @@ exec "$@"
 """
 SETUP = """
 import itertools, pathlib
-from fleet.network.plan import Plan
-from fleet.network.ranges import DEFAULT_RANGES
-from fleet.network.records import Mode, NetworkConfig, SubnetRecord
-from runners.network.overlay import HostOverlay
-from runners.network.programs import run_program
+from argosy_core.rules.network.plan import Plan
+from argosy_core.rules.network.ranges import DEFAULT_RANGES
+from argosy_core.rules.network.records import Mode, NetworkConfig, SubnetRecord
+from argosy.drivers.network.overlay import HostOverlay
+from argosy.drivers.network.programs import run_program
 
 overlay = HostOverlay(pathlib.Path("/run"), "0" * 32, "10.77.0.1", "unix:///run/no-engine", set())
 overlay.identity()
@@ -54,7 +54,7 @@ assert "10.128.2.0/24 via 10.77.0.3" in routes and "10.128.1.0" not in routes, r
 assert "--mode vxlan" in apply("10.78.0.2", "10.78.0.3", "10.77.0.3").problem
 """
 FLUSHED = """
-from fleet.network import isolation, translation
+from argosy_core.rules.network import isolation, translation
 
 plan = Plan(NetworkConfig(Mode.ROUTES, *DEFAULT_RANGES[0]), "10.128.0.0/24", ())
 tables = {
@@ -105,8 +105,8 @@ run_program(["ip", "link", "set", overlay._wireguard.name, "down"])
 assert "tunnel" in overlay.apply(plan).repaired
 """
 FOREIGN = """
-from fleet.network.isolation import IsolationTable
-from runners.network.firewall import transactions
+from argosy_core.rules.network.isolation import IsolationTable
+from argosy.drivers.network.firewall import transactions
 
 plan = Plan(NetworkConfig(Mode.ROUTES, *DEFAULT_RANGES[0]), "10.128.0.0/24", ())
 table = IsolationTable(plan.config, plan.bridge_address)

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from runners.storage_watch import Firewall
+from argosy.drivers.storage_watch import Firewall
 
 from ..namespaces import Network, missing
 

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from fleet.network.seal import refusal_in
+from argosy_core.rules.network.seal import refusal_in
 
 from ...waiting import wait_until
 from .escapes import Escapes, container

@@ -17,8 +17,8 @@ from .test_container_networks import is_blocked, server
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing())]
 
 LARGE = """\
-from fleet.cluster import leases
-from fleet.network import translation
+from argosy_core.rules.cluster import leases
+from argosy_core.rules.network import translation
 
 leases.LARGE_FLEET = 1
 translation.POOLED_FROM = 2

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ...recipients import TOKEN, Mailbox, Webhook, mailbox, webhook
+from ...outside.recipients import TOKEN, Mailbox, Webhook, mailbox, webhook
 from ...waiting import wait_until
 from ..cluster import Cluster, processes_of, run_argosy
 

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from runners.units.shipped_files import root_of
+from argosy.drivers.units.shipped_files import root_of
 
 from ...waiting import PATIENCE_S, wait_until
 from ..apps import stock_images

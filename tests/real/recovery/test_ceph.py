@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from host.recovery.probes import serving_members
-from runners.ceph import helper
-from runners.ceph.servers import last_copy
-from runners.ceph.servers.files import servers_folder
-from runners.ceph.servers.last_copy import LastCopy
+from argosy.drivers.ceph import helper
+from argosy.drivers.ceph.servers import last_copy
+from argosy.drivers.ceph.servers.files import servers_folder
+from argosy.drivers.ceph.servers.last_copy import LastCopy
+from argosy.host.recovery.probes import serving_members
 
 from ..storage.lab import GIB, Lab, ceph_of, laboratory
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.rebuild.records import CONFIRMATION
+from argosy_core.rules.rebuild.records import CONFIRMATION
 
 from ...waiting import wait_until
 from ..network.site import missing

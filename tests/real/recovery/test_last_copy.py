@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from fleet.rebuild.records import CONFIRMATION
+from argosy_core.rules.rebuild.records import CONFIRMATION
 
-from ...recipients import Webhook, webhook
+from ...outside.recipients import Webhook, webhook
 from ...waiting import wait_until
 from ..apps.project import RELEASE_S
 from ..storage.site import await_storage, ceph, ceph_config, missing

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ...clouds import TOKEN
+from ...outside.clouds import TOKEN
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import argosy_command
 from ..ingress.test_keepalived import needs_keepalived

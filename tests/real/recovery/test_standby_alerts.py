@@ -8,9 +8,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
-from ...recipients import Webhook, webhook
+from ...outside.recipients import Webhook, webhook
 from ...waiting import PATIENCE_S, wait_until
 from ..apps.project import RELEASE_S
 from ..cluster import argosy_command

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.rebuild.records import CONFIRMATION
+from argosy_core.rules.rebuild.records import CONFIRMATION
 from transport.context import Context
 
 from ..apps.project import RELEASE_S

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from fleet.rebuild.records import CONFIRMATION
-from host.recovery.orders import ORDER_FILE
-from kernel.host_port import split_host_port
+from argosy.host.recovery.orders import ORDER_FILE
+from argosy_core.rules.rebuild.records import CONFIRMATION
+from kernel.util.host_port import split_host_port
 from transport.context import Context
 
 from ...waiting import wait_until

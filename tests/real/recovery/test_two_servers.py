@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-from cli.session import UNREACHABLE
+from argosy.cli.session import UNREACHABLE
 
 from ...waiting import wait_until
 from ..apps.project import RELEASE_S

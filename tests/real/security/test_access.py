@@ -8,8 +8,8 @@ from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
 
-from cli.provision import local_cluster
-from cli.session import ClientSession
+from argosy.cli.provision import local_cluster
+from argosy.cli.session import ClientSession
 from transport.context import Context
 from transport.errors import RemoteError
 

@@ -15,10 +15,10 @@ import pytest
 import uvloop
 import yaml
 
-from gateway.http.server import HttpServer
+from argosy.gateway.http.server import HttpServer
 
 from ...answers import Answer
-from ...recipients import TOKEN, webhook
+from ...outside.recipients import TOKEN, webhook
 from ...waiting import wait_until
 from ..cluster import Cluster, request, run_argosy, running
 

@@ -22,7 +22,7 @@ from transport.tls import Identity
 from ... import real_etcd
 from ...answers import Answer
 from ...conformance.servers import plain_variables
-from ...etcd_pki import Authority, Files, client_context
+from ...outside.etcd_pki import Authority, Files, client_context
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import STAYS, argosy_command, request, run_argosy
 from ..hosts import Hosts

@@ -17,7 +17,7 @@ from ... import real_etcd
 from ...conformance import suite
 from ...conformance.environment import etcd_under_test
 from ...conformance.servers import plain_variables
-from ...etcd_pki import Authority, Files
+from ...outside.etcd_pki import Authority, Files
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import run_argosy
 from ..namespaces import Network, missing

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.v3.watch import CONNECTION_WATCHES_MAX
+from argosy.gateway.v3.watch import CONNECTION_WATCHES_MAX
 
 from ...attacks import (
     Attacker,

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from runners.storage.sealing import SealError, systemd_creds
-from runners.units.credentials import Credentials
+from argosy.drivers.storage.sealing import SealError, systemd_creds
+from argosy.drivers.units.credentials import Credentials
 
 from ...waiting import wait_until
 from ..cluster import Cluster, port_offset, run_argosy, running

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.network.keepalives import KEEPALIVE_S
-from fleet.network.records import UDP_PORT
+from argosy_core.rules.network.keepalives import KEEPALIVE_S
+from argosy_core.rules.network.records import UDP_PORT
 
 from ...waiting import wait_until
 from ..network import images

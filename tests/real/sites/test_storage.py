@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.storage.spread import REVERT
+from argosy_core.rules.storage.spread import REVERT
 
 from ...waiting import wait_until
 from ..storage.site import await_end_of_detour, await_storage, ceph, ceph_config, missing

@@ -14,11 +14,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from fleet.cluster.user_data import RECOMMENDED_PACKAGES
-from fleet.storage.packages import PACKAGES as CEPH
+from argosy_core.rules.cluster.user_data import RECOMMENDED_PACKAGES
+from argosy_core.rules.storage.packages import PACKAGES as CEPH
 
 from ... import docker_compose
-from ...clouds import TOKEN
+from ...outside.clouds import TOKEN
 from ...waiting import PATIENCE_S, wait_until
 from ..apps import stock_images
 from ..booted import ROOT

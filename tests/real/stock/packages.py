@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
-from cli.provision import deb, downloads, package
+from argosy.cli.provision import deb, downloads, package
 
 from ...previous import PREVIOUS, earlier_python, unpack_previous
 from ..booted import ROOT

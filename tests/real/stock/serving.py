@@ -12,7 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from actors.operator.verbs import kv as kv_verbs
-from cli.session import ClientSession
+from argosy.cli.session import ClientSession
 
 from ...waiting import NOT_YET, wait_until
 from . import StockSite, packages, stock_site

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from cli.demo.lab.machine import Machine
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.machine import Machine
+from argosy.cli.demo.lab.network import in_network
 
 from ... import conda, docker_compose
 from ...previous import earlier_python, install_previous

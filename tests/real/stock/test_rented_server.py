@@ -16,10 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.storage.packages import PACKAGES as CEPH
+from argosy_core.rules.storage.packages import PACKAGES as CEPH
 
+from ...outside.recipients import Webhook, webhook
 from ...patient import follow
-from ...recipients import Webhook, webhook
 from ...waiting import PATIENCE_S, wait_until
 from ..distribution import PORT
 from . import missing, stock_site

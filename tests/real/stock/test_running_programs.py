@@ -8,8 +8,8 @@ import subprocess
 
 import pytest
 
-from cli.provision.package import describe
-from fleet.version import VERSION
+from argosy.cli.provision.package import describe
+from argosy_core.rules.version import VERSION
 
 from ... import docker_compose
 from ...waiting import PATIENCE_S, wait_until

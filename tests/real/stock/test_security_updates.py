@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from actors.operator.verbs import machine as machine_verbs
-from cli.session import ClientSession
+from argosy.cli.session import ClientSession
 
 from ...waiting import PATIENCE_S, wait_until
 from . import StockSite, missing, packages
@@ -21,8 +21,8 @@ pytestmark = [pytest.mark.timeout(3600)]
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 HOST_PID = "systemctl show --value --property=MainPID argosy"
 PROXY_FILES = "for pid in $(pgrep -f 'haproxy .*-S unix@'); do readlink /proc/$pid/exe; done | grep haproxy"
-IMPATIENCE = """import fleet.updates.rounds as r; r.REST_S = 0.0; r.RETURN_S = 300.0
-import runners.machine.distribution as d; d._SEARCH_S = 120"""
+IMPATIENCE = """import argosy_core.rules.updates.rounds as r; r.REST_S = 0.0; r.RETURN_S = 300.0
+import argosy.drivers.machine.distribution as d; d._SEARCH_S = 120"""
 #: Docker goes on answering with this runc, but starts no container.
 BREAK_RUNC = """mv usr/sbin/runc usr/sbin/runc.real
 printf '#!/bin/sh\\ncase "$*" in *" create "*) exit 1;; esac\\nexec /usr/sbin/runc.real "$@"\\n' >usr/sbin/runc

@@ -21,10 +21,10 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.machine import child_of
-from cli.demo.wordpress import blog
-from cli.provision.package import describe
-from fleet.version import VERSION
+from argosy.cli.demo.lab.machine import child_of
+from argosy.cli.demo.wordpress import blog
+from argosy.cli.provision.package import describe
+from argosy_core.rules.version import VERSION
 
 from ...waiting import PATIENCE_S, wait_until
 from ..install.test_docs import TUTORIAL, commands

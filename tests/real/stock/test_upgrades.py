@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.provision.package import describe
-from fleet.version import VERSION
+from argosy.cli.provision.package import describe
+from argosy_core.rules.version import VERSION
 
 from ...waiting import PATIENCE_S, wait_until
 from . import StockSite, missing, packages, security_updates

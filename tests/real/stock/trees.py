@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from fleet.cluster.user_data import RECOMMENDED_PACKAGES
+from argosy_core.rules.cluster.user_data import RECOMMENDED_PACKAGES
 
 from ..booted import ROOT
 

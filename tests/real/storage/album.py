@@ -9,7 +9,7 @@ import zlib
 from pathlib import Path
 from typing import Any
 
-from cli.session import TIMED_OUT, UNREACHABLE
+from argosy.cli.session import TIMED_OUT, UNREACHABLE
 
 from ... import docker_compose
 from ...waiting import Timeout, wait_until

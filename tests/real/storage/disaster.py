@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from runners.units.shipped_files import root_of
+from argosy.drivers.units.shipped_files import root_of
 
 from ...waiting import wait_until
 from ..apps.project import RELEASE_S

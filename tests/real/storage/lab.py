@@ -14,19 +14,19 @@ from typing import Any
 import msgspec
 import pytest
 
-from cli.demo.lab.network import in_network
-from fleet.storage import judgement
-from fleet.storage.cluster import Member, Phase, StorageCluster
-from fleet.storage.packages import SERVER_PACKAGES
-from fleet.storage.server_keys import derive_key
-from fleet.storage.server_port import Setup, Survey
-from fleet.storage.status import StorageStatus
+from argosy.cli.demo.lab.network import in_network
+from argosy.drivers.ceph import helper
+from argosy.drivers.ceph.clients.volumes import CephVolumes
+from argosy.drivers.ceph.servers import config, connection, files, housekeeping, machine, standalone, survey
+from argosy.drivers.network.programs import find_program, run_program
+from argosy_core.rules.storage import judgement
+from argosy_core.rules.storage.cluster import Member, Phase, StorageCluster
+from argosy_core.rules.storage.packages import SERVER_PACKAGES
+from argosy_core.rules.storage.server_keys import derive_key
+from argosy_core.rules.storage.server_port import Setup, Survey
+from argosy_core.rules.storage.status import StorageStatus
 from kernel.errors import Failed
-from kernel.replicated import Connection
-from runners.ceph import helper
-from runners.ceph.clients.volumes import CephVolumes
-from runners.ceph.servers import config, connection, files, housekeeping, machine, standalone, survey
-from runners.network.programs import find_program, run_program
+from kernel.ports.replicated import Connection
 
 from ...waiting import wait_until
 from ..network.current_engine import unpacked

@@ -13,7 +13,7 @@ from ..network.site import Site
 
 _ASK = """
 import json, sys
-from cli.session import ClientSession
+from argosy.cli.session import ClientSession
 session = ClientSession(endpoint=sys.argv[1])
 print(json.dumps({probe: session.try_ask("host.self-test", 120, probe=probe) for probe in sys.argv[2:]}))
 """

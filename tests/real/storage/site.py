@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from cli.demo.lab.cluster import missing_for_storage
+from argosy.cli.demo.lab.cluster import missing_for_storage
 
 from ... import docker_compose
 from ...waiting import wait_until

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.updates.probes import MachineProbe
+from argosy_core.rules.updates.probes import MachineProbe
 
 from ...waiting import wait_until
 from ..network.machine import Machine

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from fleet.storage.cluster import Member, Spread
-from fleet.storage.server_keys import derive_key
-from runners.ceph.servers import machine
-from runners.ceph.servers.crush import CrushMap
-from runners.network.programs import run_program
+from argosy.drivers.ceph.servers import machine
+from argosy.drivers.ceph.servers.crush import CrushMap
+from argosy.drivers.network.programs import run_program
+from argosy_core.rules.storage.cluster import Member, Spread
+from argosy_core.rules.storage.server_keys import derive_key
 
 from ..standalone_ceph import install
 from .lab import GIB, Lab, ceph_of, laboratory

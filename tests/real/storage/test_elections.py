@@ -11,14 +11,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from cli.demo.lab.network import Network, in_network
-from fleet.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
-from fleet.storage.server_keys import derive_key
-from fleet.storage.server_port import Setup
+from argosy.cli.demo.lab.network import Network, in_network
+from argosy.drivers.ceph.servers import detour, elections, firewall
+from argosy.drivers.ceph.servers.elections import ElectionWatch, is_electing
+from argosy.drivers.network.programs import run_program
+from argosy_core.rules.storage.cluster import MONITOR_PORT, Member, Phase, StorageCluster
+from argosy_core.rules.storage.server_keys import derive_key
+from argosy_core.rules.storage.server_port import Setup
 from kernel.errors import Failed
-from runners.ceph.servers import _detour, elections, firewall
-from runners.ceph.servers.elections import ElectionWatch, is_electing
-from runners.network.programs import run_program
 
 from ...waiting import wait_until
 from .lab import GIB, ceph_of, laboratory
@@ -191,7 +191,7 @@ def test_both_ends_of_a_broken_link_write_three_copies(
 
         def follow(ends: dict[Member, Member]) -> bool:
             for member in MEMBERS:
-                _detour.follow(lab.ceph, member, ends)
+                detour.follow(lab.ceph, member, ends)
             survey = lab.survey()
             return all(disk.is_up for disk in survey.disks) and all(group.is_clean for group in survey.groups)
 

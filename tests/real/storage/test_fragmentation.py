@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from fleet.storage.cluster import Member, StorageCluster
-from fleet.storage.server_port import Setup
-from runners.ceph.servers.config import config_text
+from argosy.drivers.ceph.servers.config import config_text
+from argosy_core.rules.storage.cluster import Member, StorageCluster
+from argosy_core.rules.storage.server_port import Setup
 
 from ...waiting import PATIENCE_S, wait_until
 from .lab import ceph_of

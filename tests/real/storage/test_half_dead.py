@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from bench import half_dead
+from argosy_core.rules.updates.probes import MachineProbe
+from bench.outages import half_dead
 from bench.storage.machines import send, stopped
-from fleet.updates.probes import MachineProbe
 
 from ...waiting import wait_until
 from ..network.images import MUSL
@@ -148,7 +148,7 @@ def test_a_machine_that_returns_without_runc_is_in_quarantine_until_a_good_reboo
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The host that finds the fault repeats its probes for 45 seconds, instead of 15 minutes."""
-    (tmp_path / "sitecustomize.py").write_text("from fleet.updates import rounds\nrounds.RETURN_S = 45.0\n")
+    (tmp_path / "sitecustomize.py").write_text("from argosy_core.rules.updates import rounds\nrounds.RETURN_S = 45.0\n")
     machine = probed_machine(site)
     number = int(machine.name.removeprefix("h"))
     marker = site.folder / "rebooting"

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ... import restic
-from ...recipients import Webhook, webhook
+from ...outside.recipients import Webhook, webhook
 from ...waiting import wait_until
 from .. import s3
 from ..hosts import Hosts

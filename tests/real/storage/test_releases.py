@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from fleet.storage.server_keys import AES256K
-from fleet.storage.status import Health
-from kernel.replicated import StorageError, Stored
-from runners.ceph import releases
-from runners.ceph.servers import machine, manager
+from argosy.drivers.ceph import releases
+from argosy.drivers.ceph.servers import machine, manager
+from argosy_core.rules.storage.server_keys import AES256K
+from argosy_core.rules.storage.status import Health
+from kernel.ports.replicated import StorageError, Stored
 
 from .lab import GIB, Lab, ceph_of, laboratory
 
@@ -131,7 +131,7 @@ def test_the_manager_of_a_later_ceph_runs_without_modules(tmp_path: Path, suite:
         lab.python("pool.remove_self_managed_snap(pool.create_self_managed_snap())")
         assert deleted()
         monkeypatch.setattr(manager, "_CONFINED", ())  # the wrapper of the program has to mount
-        monkeypatch.setattr("runners.ceph.servers.housekeeping.DELETED_MAX", 0)
+        monkeypatch.setattr("argosy.drivers.ceph.servers.housekeeping.DELETED_MAX", 0)
         lab.until("a map without the snapshot", lambda: lab.tend() and not deleted())
         lab.until("the end of the manager", lambda: not lab.read("mgr stat")["available"])
         assert len(lab.read("osd pool ls")) == 3 and not lab.tend().failure

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from runners.ceph.servers.devices import size_if_empty
+from argosy.drivers.ceph.servers.devices import size_if_empty
 
 from ...waiting import wait_until
 from ..cluster import argosy_command

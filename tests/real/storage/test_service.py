@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from fleet.storage import judgement
-from fleet.storage.status import Health
-from kernel.replicated import Kind, StorageTimeout, Stored
-from runners.ceph import helper
-from runners.ceph.servers import config, housekeeping, machine
+from argosy.drivers.ceph import helper
+from argosy.drivers.ceph.servers import config, housekeeping, machine
+from argosy_core.rules.storage import judgement
+from argosy_core.rules.storage.status import Health
+from kernel.ports.replicated import Kind, StorageTimeout, Stored
 
 from ...waiting import PATIENCE_S
 from ..standalone_ceph import install

@@ -17,11 +17,11 @@ from unittest import mock
 
 import pytest
 
-from fleet.version import VERSION
+from argosy_core.rules.version import VERSION
 
-from ...clouds import TOKEN
+from ...outside.clouds import TOKEN
+from ...outside.recipients import Webhook, webhook
 from ...previous import install_previous, version_of
-from ...recipients import Webhook, webhook
 from ...waiting import PATIENCE_S, wait_until
 from ..apps.project import RELEASE_S, Project
 from ..network import clients, images

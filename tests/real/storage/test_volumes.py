@@ -11,8 +11,8 @@ from functools import partial
 
 import pytest
 
+from argosy.drivers.fence import LeaseFile
 from bench.storage.machines import dropping
-from runners.fence import LeaseFile
 
 from ...waiting import wait_until
 from ..apps import stock_images

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.unitfile.execution import Setup
-from fleet.unitfile.native import Native
-from fleet.workloads import Process
-from runners.systemd import unit_file
+from argosy.drivers.systemd import unit_file
+from argosy_core.rules.unitfile.directives.native import Native
+from argosy_core.rules.unitfile.execution import Setup
+from argosy_core.rules.workloads import Process
 
 from ...waiting import wait_until
 from ..booted import Booted, missing

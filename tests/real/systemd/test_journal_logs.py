@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from runners.shim.log import open_log
+from argosy.drivers.shim.log import open_log
 
 from ...waiting import wait_until
 from ..booted import ROOT, Booted

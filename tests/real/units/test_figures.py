@@ -12,8 +12,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from runners.figures.groups import group_of
-from runners.shim.groups import Group
+from argosy.drivers.figures.groups import group_of
+from argosy.drivers.shim.groups import Group
 
 from ...waiting import wait_until
 from ..cluster import STAYS, Cluster, running

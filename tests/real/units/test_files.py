@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from cli.files.imports import fill_volumes
-from cli.files.shipping import ship_files
-from cli.session import ClientSession
-from cli.units.files import read_files
-from runners.units.shipped_files import root_of
+from argosy.cli.files.imports import fill_volumes
+from argosy.cli.files.shipping import ship_files
+from argosy.cli.session import ClientSession
+from argosy.cli.units.files import read_files
+from argosy.drivers.units.shipped_files import root_of
 
 from ...waiting import wait_until
 from .. import booted, engine

@@ -7,9 +7,9 @@ import socket
 
 import pytest
 
-from fleet.unitfile import parser
-from fleet.workloads import Probe
-from runners.units.probes import Prober
+from argosy.drivers.units.probes import Prober
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.workloads import Probe
 
 pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 

@@ -9,8 +9,8 @@ import os
 import pytest
 import uvloop
 
-from fleet.workloads import Probe
-from runners.units.probes import Prober
+from argosy.drivers.units.probes import Prober
+from argosy_core.rules.workloads import Probe
 
 pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from fleet.workloads import Instance, Probe
-from runners.processes.port import Processes
-from runners.units import listeners
+from argosy.drivers.processes.port import Processes
+from argosy.drivers.units import listeners
+from argosy_core.rules.workloads import Instance, Probe
 
 pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 #: Listens on a free port, which it prints, under the name of the engine's proxy.

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from fleet.workloads import Ended
-from runners.units import logs
-from runners.units.labels import kill_marked
+from argosy.drivers.units import logs
+from argosy.drivers.units.labels import kill_marked
+from argosy_core.rules.workloads import Ended
 
 from ...waiting import wait_until
 from ..disks import filled, small_disk

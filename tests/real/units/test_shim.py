@@ -17,8 +17,15 @@ from typing import Any
 
 import pytest
 
-from fleet.unitfile.execution import Setup
-from fleet.workloads import (
+from argosy.drivers.fence import LEASE, boottime
+from argosy.drivers.machine.processes import parent_of, start_time
+from argosy.drivers.processes import shims
+from argosy.drivers.processes.port import Processes
+from argosy.drivers.shim import child, shim
+from argosy.drivers.shim.log import Log
+from argosy.drivers.units.labels import DIRECTORY_VARIABLE, kill_marked
+from argosy_core.rules.unitfile.execution import Setup
+from argosy_core.rules.workloads import (
     Empty,
     Ended,
     Event,
@@ -31,13 +38,6 @@ from fleet.workloads import (
     Process,
     Started,
 )
-from runners.fence import LEASE, boottime
-from runners.machine.processes import parent_of, start_time
-from runners.processes import shims
-from runners.processes.port import Processes
-from runners.shim import child, shim
-from runners.shim.log import Log
-from runners.units.labels import DIRECTORY_VARIABLE, kill_marked
 
 from ...waiting import wait_until
 from ..cluster import alive
@@ -383,7 +383,7 @@ def test_an_abandoned_shim_saves_its_final_state(base: Path) -> None:
     (secrets / "db").write_text("s3cret")
     folder = base / "units" / "u.service"
     folder.mkdir(parents=True)
-    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.IDLE_S_MAX = 1.0; guard.main()"
+    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from argosy.drivers.shim import guard, shim; shim.IDLE_S_MAX = 1.0; guard.main()"
     begin_shim(code, folder)
     unit = Unit(base)
     unit.say("remember", {"invocation": "one", "finished": "success", "credentials": str(secrets)})
@@ -406,7 +406,7 @@ def test_sigterm_ends_a_shim_once_it_has_neither_processes_nor_a_host(base: Path
     """The end of a machine's shutdown waits for every process."""
     folder = base / "units" / "u.service"
     folder.mkdir(parents=True)
-    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.IDLE_S_MAX = 1e9; guard.main()"
+    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from argosy.drivers.shim import guard, shim; shim.IDLE_S_MAX = 1e9; guard.main()"
     begin_shim(code, folder)
     unit = Unit(base)
     unit.run(["/bin/sleep", "1000"])
@@ -436,7 +436,7 @@ def test_a_shim_that_cannot_save_its_final_state_keeps_running(base: Path) -> No
     """Otherwise a finished unit would be started again."""
     folder = base / "units" / "u.service"
     (folder / "left.json.new").mkdir(parents=True)
-    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from runners.shim import guard, shim; shim.IDLE_S_MAX = 0.5; guard.main()"
+    code = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from argosy.drivers.shim import guard, shim; shim.IDLE_S_MAX = 0.5; guard.main()"
     begin_shim(code, folder)
     unit = Unit(base)
     unit.say("remember", {"invocation": "one", "finished": "success"})
@@ -463,7 +463,7 @@ def test_a_failure_to_spawn_is_reported(base: Path, monkeypatch: pytest.MonkeyPa
     folder = base / "units" / "u.service"
     folder.mkdir(parents=True)
     code = (
-        f"import sys; sys.path.insert(0, {str(ROOT)!r}); import errno, os; from runners.shim import guard, shim; start = shim.Shim.start\n"
+        f"import sys; sys.path.insert(0, {str(ROOT)!r}); import errno, os; from argosy.drivers.shim import guard, shim; start = shim.Shim.start\n"
         "def limited(self, command):\n"
         "    fork = os.fork\n"
         "    if command['step'] == 'reload.0':\n"
@@ -485,7 +485,7 @@ def test_a_failure_to_spawn_is_reported(base: Path, monkeypatch: pytest.MonkeyPa
 
 def test_a_log_that_cannot_rotate_keeps_its_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise each attempt to rotate would delete an older file."""
-    monkeypatch.setattr("runners.shim.log.LOG_BYTES_MAX", 1000)
+    monkeypatch.setattr("argosy.drivers.shim.log.LOG_BYTES_MAX", 1000)
     log = Log(str(tmp_path / "log"))
     for number in range(30):
         log.write([b"%d" % number + b"x" * 100])

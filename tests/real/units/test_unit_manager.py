@@ -18,16 +18,16 @@ import pytest
 from actors.ports import Ports
 from actors.unit.messages import Assign, Gone, Here, LeaseState, MayStart, Placement, Report, Started
 from actors.unit_manager import UnitManager
-from fleet.records import StateRecord
+from argosy.drivers.containers.engine.calls import EngineCalls
+from argosy.drivers.containers.port import Containers
+from argosy.drivers.machine.clock import RealClock, RealRng
+from argosy.drivers.processes.port import Processes
+from argosy.drivers.units.labels import kill_marked
+from argosy_core.rules.records import StateRecord
 from kernel.actor import Actor, handles
 from kernel.dispatch import LoopDispatcher
 from kernel.mailbox import Promise
 from kernel.system import System
-from runners.containers.engine_calls import EngineCalls
-from runners.containers.port import Containers
-from runners.machine.clock import RealClock, RealRng
-from runners.processes.port import Processes
-from runners.units.labels import kill_marked
 
 from ..cluster import alive
 

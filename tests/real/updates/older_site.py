@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.version import VERSION
+from argosy_core.rules.version import VERSION
 
 from ...previous import install_previous, version_of
 from ...waiting import PATIENCE_S, wait_until

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.version import VERSION
+from argosy_core.rules.version import VERSION
 
 from ...previous import install_previous, version_of
 from ...waiting import wait_until

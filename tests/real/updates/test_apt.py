@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from fleet.records._way_back import WayBack
-from fleet.troubles.unpatched import way_back
-from runners.machine import distribution
+from argosy.drivers.machine import distribution
+from argosy_core.rules.records.way_back import WayBack
+from argosy_core.rules.troubles.infrastructure.unpatched import way_back
 
 from ...test_tidy import ROOT
 from ...waiting import wait_until

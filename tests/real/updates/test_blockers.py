@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from fleet.workloads import Probe
-from runners.slots import reboot_blockers
-from runners.units.probes import Prober
+from argosy.drivers.slots import reboot_blockers
+from argosy.drivers.units.probes import Prober
+from argosy_core.rules.workloads import Probe
 
 from ...deploy.prometheus import free_port, running
 from ...waiting import wait_until

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 
-from brain import commands, snapshot
-from brain.journal import Journal
-from brain.keyspace import COMPACT, FORMAT, PLAIN_SAVED_MAX
-from brain.restore import replay
-from fleet.records import UNITS, Desired, UnitRecord, key_of
-from fleet.version import VERSION
-from host.recovery.store import _ReadOnlyDisk
+from argosy.host.recovery.store import _ReadOnlyDisk
+from argosy_core.rules.records import UNITS, Desired, UnitRecord, key_of
+from argosy_core.rules.version import VERSION
+from argosy_core.store import commands, snapshot
+from argosy_core.store.journal import Journal
+from argosy_core.store.keyspace import COMPACT, FORMAT, PLAIN_SAVED_MAX
+from argosy_core.store.restore import replay
 
 from ...waiting import wait_until
 from ..cluster import request

@@ -11,9 +11,10 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
-from actors.operator.verbs import ingress, lock, secret, unit, volume
-from cli.main import cli
-from cli.session import ClientSession
+from actors.operator.verbs import lock, secret, unit, volume
+from actors.operator.verbs.traffic import ingress
+from argosy.cli.main import cli
+from argosy.cli.session import ClientSession
 
 from ...previous import install_previous, python_for, version_of
 from ..cluster import environment, output_of, running

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.version import is_older
+from argosy_core.rules.version import is_older
 
 from ...previous import RELEASES
 from ...waiting import wait_until

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from fleet.updates.release import CHUNK_BYTES, ReleaseError
-from runners import boot
-from runners.slots import loader, loader_port
-from runners.slots.store import Slots
+from argosy.drivers import boot
+from argosy.drivers.slots import loader, loader_port
+from argosy.drivers.slots.store import Slots
+from argosy_core.rules.updates.release import CHUNK_BYTES, ReleaseError
 
 from ...os import systems
 from .test_slots import check_every_cut, image, launched, offer, started, update

@@ -14,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from fleet.updates import release
-from fleet.updates.release import ReleaseError, Statement
-from kernel.boot_record import BadImage
-from runners import boot
-from runners.slots import artefact, chunking, store
-from runners.slots.store import Slots
+from argosy.drivers import boot
+from argosy.drivers.slots import artefact, chunking, store
+from argosy.drivers.slots.store import Slots
+from argosy_core.rules.updates import release
+from argosy_core.rules.updates.release import ReleaseError, Statement
+from kernel.ports.boot_record import BadImage
 
 pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 
@@ -183,7 +183,7 @@ def test_a_slot_that_fails_verification_is_not_started(tmp_path: Path, monkeypat
     place = Slots(tmp_path / "home")
     first = offer(place, image(tmp_path, "1"), "1", 1)
     monkeypatch.setattr(
-        "runners.slots.backends.sync_directory",
+        "argosy.drivers.slots.backends.sync_directory",
         lambda folder: (folder / "big").write_bytes(b"lost") if (folder / "big").exists() else None,
     )
     with pytest.raises(ReleaseError, match="reads back differently"):

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.session import ClientSession
-from fleet.version import VERSION
+from argosy.cli.session import ClientSession
+from argosy_core.rules.version import VERSION
 
 from ...previous import PREVIOUS, install_previous, version_of
 from ...waiting import wait_until

@@ -7,8 +7,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from cli import examples
-from cli.commands.os_image import os_build
+from argosy.cli import examples
+from argosy.cli.commands.updates.os_image import os_build
 
 from ...waiting import wait_until
 from ..cluster import Cluster, argosy_command, environment, running

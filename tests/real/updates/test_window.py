@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fleet.version import VERSION
+from argosy_core.rules.version import VERSION
 
 from ...previous import FORMAT_0_10, PREVIOUS, install_previous
 from ...waiting import wait_until

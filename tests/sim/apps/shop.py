@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from actors.operator.command import Command
-from fleet.container.arguments import ContainerRun
-from fleet.records import UNITS, UnitRecord, name_in
-from fleet.workloads import Ended, Process, Started
-from runners.sim.processes import SimHandle
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.records import UNITS, UnitRecord, name_in
+from argosy_core.rules.workloads import Ended, Process, Started
 
+from ..ports.processes import SimHandle
 from ..stage import Stage
 
 #: Virtual seconds that a migration takes.

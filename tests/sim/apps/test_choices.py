@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps import choices, confinement
-from fleet.apps.choices import Choice, Kind
-from fleet.unitfile.dialect import marked
+from argosy_core.rules.apps import choices, confinement
+from argosy_core.rules.apps.choices import Choice, Kind
+from argosy_core.rules.unitfile.dialect import marked
 from kernel.sim import Faults, World
 
 from ..stage import Stage

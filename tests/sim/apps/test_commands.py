@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from fleet.records import SECRETS
+from argosy.control.access import FromToken
+from argosy_core.rules.records import SECRETS
 
 from ..files.site import stored, until
 from ..shell import Shell, open_shell

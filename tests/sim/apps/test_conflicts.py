@@ -1,4 +1,4 @@
-"""Every pair of operations behaves as the table in ``fleet/conflicts.py`` says.
+"""Every pair of operations behaves as the table in ``argosy_core/rules/conflicts.py`` says.
 
 One operation is begun and held in its first stage.  Each other one is then requested by its real command, whose first
 write is recorded instead of applied, so that one cluster serves a whole row.
@@ -15,20 +15,19 @@ import pytest
 from msgspec.structs import replace
 
 from actors.leader.leader_actor import LeaderActor
-from actors.operator.call import Call
-from actors.operator.commands.machine import reboots
-from actors.rehearsals.work import Interrupted, Work
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.apps.clones.records import CLONES
-from fleet.apps.records import APPS, AppRecord, Deployment, Moment, Monitoring, Phase, Window
-from fleet.apps.rehearsals.records import REHEARSALS, Outcome, Purpose, Rehearsals, Run, Sponsor
-from fleet.backups import catalog
-from fleet.conflicts import TABLE, Conflict, Decision, Kind, Postponed, Scope, rule_for
-from fleet.deploy.restart import RESTARTS
-from fleet.ingress import certificates
-from fleet.operations import SOURCES
-from fleet.records import (
+from argosy.control.call import Call
+from argosy.control.handlers.machine import reboots
+from argosy.control.rehearsals.work import Interrupted, Work
+from argosy_core.rules.apps.clones.records import CLONES
+from argosy_core.rules.apps.records import APPS, AppRecord, Deployment, Moment, Monitoring, Phase, Window
+from argosy_core.rules.apps.rehearsals.records import REHEARSALS, Outcome, Purpose, Rehearsals, Run, Sponsor
+from argosy_core.rules.backups import catalog
+from argosy_core.rules.conflicts import TABLE, Conflict, Decision, Kind, Postponed, Scope, rule_for
+from argosy_core.rules.deploy.restart import RESTARTS
+from argosy_core.rules.ingress.certificates import records
+from argosy_core.rules.operations import SOURCES
+from argosy_core.rules.records import (
     ORDERS,
     REBALANCE,
     ROLLOUTS,
@@ -43,14 +42,15 @@ from fleet.records import (
     VolumePhase,
     key_of,
 )
-from fleet.retirement.records import RETIREMENT
-from fleet.standby.records import Source
-from fleet.standby.takeover import TAKEOVER, Group, Return, Takeover
-from fleet.steering.records import TOUR, Tour
-from fleet.storage.cluster import CLUSTER, Member, StorageCluster
-from fleet.updates.rounds import ROUND, RebootRound
-from kernel.backups import Snapshot
+from argosy_core.rules.retirement.records import RETIREMENT
+from argosy_core.rules.standby.records import Source
+from argosy_core.rules.standby.takeover import TAKEOVER, Group, Return, Takeover
+from argosy_core.rules.steering.records import TOUR, Tour
+from argosy_core.rules.storage.cluster import CLUSTER, Member, StorageCluster
+from argosy_core.rules.updates.rounds import ROUND, RebootRound
+from argosy_core.store import commands
 from kernel.errors import ArgosyError, Missing
+from kernel.ports.backups import Snapshot
 
 from ..rehearsals.theatre import Theatre, container, open_theatre
 
@@ -127,7 +127,7 @@ class Scene:
             await copy._call.actor.sleep(3600)
 
         self._patch.setattr(LeaderActor, "may_decide", False)
-        self._patch.setattr("actors.operator.commands.clones.copying.Copy.run", endless)
+        self._patch.setattr("argosy.control.handlers.clones.copying.Copy.run", endless)
 
     def plant(self, key: bytes, record) -> None:
         """Store a stage of an operation that no command leads to directly."""
@@ -156,7 +156,9 @@ class Scene:
             raise Conflict(str(error)) from None
 
     def rebalance(self) -> None:
-        self._patch.setattr("fleet.scheduling.placement.rebalancing", lambda _: [PlannedMove(WEB, "1", "2")])
+        self._patch.setattr(
+            "argosy_core.rules.scheduling.placement.rebalancing", lambda _: [PlannedMove(WEB, "1", "2")]
+        )
         self.ask("cluster.rebalance", {"apply": True})
 
     def delete_snapshot(self) -> None:
@@ -176,7 +178,7 @@ class Scene:
 
         with pytest.MonkeyPatch.context() as patch, suppress(WriteRecorded):
             patch.setattr(Call, "change", record)
-            patch.setattr("actors.operator._changes.admission.WAIT_S_MAX", 0.0)
+            patch.setattr("argosy.control.changes.admission.WAIT_S_MAX", 0.0)
             try:
                 request(self)
             except Conflict as conflict:
@@ -273,9 +275,7 @@ STAGES: dict[Kind, Callable[[Scene], object]] = {
         TAKEOVER, Takeover("m0", "root", 0.0, groups=(Group("shop", 2, volumes=(Return(Source(VOLUME, "lost")),)),))
     ),
     Kind.INGRESS_TEST: lambda scene: scene.plant(TOUR, Tour("id", "1", "2")),
-    Kind.CERTIFICATE_ORDER: lambda scene: scene.plant(
-        certificates.ORDERS + b"shop.example", certificates.OrderRecord("", "")
-    ),
+    Kind.CERTIFICATE_ORDER: lambda scene: scene.plant(records.ORDERS + b"shop.example", records.OrderRecord("", "")),
 }
 #: The kind of each record that ``cluster operations`` lists.
 LISTED = {
@@ -289,7 +289,7 @@ LISTED = {
     ORDERS: Kind.DRAIN,
     RETIREMENT: Kind.DRAIN,
     REBALANCE: Kind.REBALANCE,
-    certificates.ORDERS: Kind.CERTIFICATE_ORDER,
+    records.ORDERS: Kind.CERTIFICATE_ORDER,
     UPDATES: Kind.SYSTEM_UPDATE,
     ROUND: Kind.REBOOT,
     TAKEOVER: Kind.TAKEOVER,
@@ -305,7 +305,7 @@ def scene(tmp_path, monkeypatch) -> Iterator[Scene]:
 
 def test_every_kind_has_a_row_and_is_run():
     assert set(TABLE) == set(Kind) == {*REQUESTS, *STAGES}
-    assert set(SOURCES) == set(LISTED), "a listed operation needs a kind in fleet/conflicts.py"
+    assert set(SOURCES) == set(LISTED), "a listed operation needs a kind in argosy_core/rules/conflicts.py"
     assert {kind for row in TABLE.values() for kind in row.rules} <= set(REQUESTS)
 
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.causes import Cause
-from fleet.container.arguments import ContainerRun
-from fleet.images.manifest import digest_of
-from fleet.workloads import Empty, Failed
-from runners.sim.processes import SimHandle
+from argosy_core.rules.causes import Cause
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.images.manifest import digest_of
+from argosy_core.rules.workloads import Empty, Failed
 
 from ..files.site import until
 from ..images.yard import Yard
+from ..ports.processes import SimHandle
 from .test_rights import CONTAINER, deploy, yard
 
 __all__ = ["yard"]

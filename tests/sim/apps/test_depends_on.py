@@ -8,13 +8,13 @@ from typing import Any
 import msgspec
 import pytest
 
-from cli.apps.folder import units_of
-from fleet.container.arguments import ContainerRun
-from fleet.workloads import HealthChanged
+from argosy.cli.apps.projects.folder import units_of
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.workloads import HealthChanged
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
-from ...fleet.compose.projects import project, volume
+from ...argosy_core.rules.compose.projects import project, volume
+from ..ports.processes import SimHandle
 from ..stage import Stage
 from .shop import Shop, arguments, service
 

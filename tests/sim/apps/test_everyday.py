@@ -7,19 +7,19 @@ from unittest.mock import patch
 
 import pytest
 
-from actors.operator.audit import about
 from actors.operator.command import Command
 from actors.unit.sessions import Sessions
-from fleet.records import PLACES, PlaceRecord
-from fleet.unitfile import parser
-from fleet.unitfile.spec import UnitSpec
+from argosy.control.audit import about
+from argosy_core.rules.records import PLACES, PlaceRecord
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.spec import UnitSpec
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
 from ..files.site import until
 from ..images.yard import Yard
 from ..notify.test_notifier import scene
+from ..ports.processes import SimHandle
 from ..storage.volume_site import VolumeSite
 from . import shop as shops
 from .test_rights import CONTAINER, PROCESS, deploy, yard
@@ -227,7 +227,7 @@ def test_a_stop_has_its_own_grace_period_once(yard: Yard) -> None:
 
 def test_variables_come_from_files_and_options_override_them(yard: Yard) -> None:
     (file := yard.folder / "env").write_text("# both\nA='a b'\nB=file\n")
-    with patch("cli.commands.app_services.one_off", side_effect=SystemExit(0)) as made:
+    with patch("argosy.cli.commands.apps.services.one_off", side_effect=SystemExit(0)) as made:
         app(yard, "run", "--env-from-file", str(file), "-e", "B=option", "web")
     assert not deploy(yard, "shop", {"web.container": WEB})
     spec = run(yard, "web", environment=list(made.call_args.args[1].options.environment))

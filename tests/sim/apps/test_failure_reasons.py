@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.workloads import HealthChanged
+from argosy_core.rules.workloads import HealthChanged
 
 from .visited import Visited, site
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps.records import APPS
-from fleet.records import Desired
-from fleet.unitfile.dialect import unmarked
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.records import Desired
+from argosy_core.rules.unitfile.dialect import unmarked
 from kernel.sim import World
 
 from ..fleet import _disturb, _heal, faults_of

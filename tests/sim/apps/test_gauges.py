@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from actors.leader.monitoring.gauges import ClusterGauges
-from fleet.records import key_of
-from fleet.storage.volumes import USAGE, VolumeUsage
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.volumes import USAGE, VolumeUsage
 from kernel.sim import Faults, World
 from metrics.catalogue import CATALOGUE
 

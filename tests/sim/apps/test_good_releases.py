@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from fleet.workloads import Probe
+from argosy_core.rules.workloads import Probe
 from kernel.sim import Faults, World
-from runners.sim.processes import SimProcesses
 
+from ..ports.processes import SimProcesses
 from ..stage import Stage
 from .shop import MIGRATE, Shop, arguments, service
 

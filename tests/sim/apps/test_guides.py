@@ -15,15 +15,15 @@ import yaml
 
 from actors.images.pins import Named
 from actors.operator.verbs.image import Declared
-from cli.session import ClientSession
-from fleet.images.port import LocalImage
-from kernel.backups import Snapshot
+from argosy.cli.session import ClientSession
+from argosy_core.rules.images.port import LocalImage
+from kernel.ports.backups import Snapshot
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
 from ... import docker_compose
 from ...manual import PAGES, ROOT, Command, commands
 from ..images.yard import SimEngine, Yard
+from ..ports.processes import SimHandle
 from ..shell import Shell, in_front_of
 from ..storage.servers import SimCeph
 from .shop import exit_with
@@ -94,7 +94,7 @@ def shell(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
 
     monkeypatch.setattr(SimHandle, "run", run_migration)
     monkeypatch.setattr(SimEngine, "find", lambda _, image: LocalImage(f"sha256:{'a' * 64}"))
-    monkeypatch.setattr("cli.images.volumes._ask", find_declared_volumes)
+    monkeypatch.setattr("argosy.cli.images.volumes._ask", find_declared_volumes)
     with World(1, Faults()) as world:
         yard = Yard(world, tmp_path)
         equip(yard)

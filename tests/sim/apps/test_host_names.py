@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from fleet.container.host_names import Naming
-from kernel.findings import NamedContainer
-from runners.sim.volumes import SimVolumes
+from argosy_core.rules.container.host_names import Naming
+from kernel.ports.findings import NamedContainer
 
-from .test_host_paths import MOUNT, PATH, Site, shop
+from ..ports.volumes import SimVolumes
+from .data.test_host_paths import MOUNT, PATH, Site, shop
 
 __all__ = ["shop"]
 NAME = "0123456789ab"

@@ -6,12 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.apps.records import APPS, AppRecord
-from fleet.ingress.maintenance_page import PAGE_BYTES_MAX, MaintenancePage
-from fleet.ingress.records import SERVING
-from fleet.records import key_of
-from fleet.troubles import maintenance as troubles
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.ingress.maintenance_page import PAGE_BYTES_MAX, MaintenancePage
+from argosy_core.rules.ingress.records import SERVING
+from argosy_core.rules.records import key_of
+from argosy_core.rules.troubles.applications import maintenance as troubles
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..ingress.edge import Edge, file
@@ -83,7 +83,7 @@ def test_a_migration_runs_behind_the_page_while_its_dependents_are_stopped(site)
 
 
 def test_a_window_waits_for_a_long_grace_period(site, monkeypatch):
-    monkeypatch.setattr("fleet.apps._release_preparation.STOP_WAIT_S", 5.0)
+    monkeypatch.setattr("argosy_core.rules.apps.releases.preparation.STOP_WAIT_S", 5.0)
     monkeypatch.setitem(globals(), "WORKER", f"{WORKER}[Service]\nTimeoutStopSec=100\n")
     assert not site.outcome(site.texts())
     site.stage.machine(site.stage.where("shop-worker")).place.stop_s = 10

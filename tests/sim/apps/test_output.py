@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from cli.output import show
-from cli.session import die
-from fleet.ingress.records import CONFIG, IngressConfig
-from kernel.host_port import host_of
-from runners.sim.processes import SimHandle
+from argosy.cli.output import show
+from argosy.cli.session import die
+from argosy_core.rules.ingress.records import CONFIG, IngressConfig
+from kernel.util.host_port import host_of
 
 from ..ingress.test_certificates import DIRECTORY, scene
+from ..ports.processes import SimHandle
 from ..shell import Shell, in_front_of, open_shell
 
 WEB = "[Service]\nExecStart=/bin/serve {}\nUser=app\n[X-Argosy]\nUpdate=monitor 1s\n"
@@ -69,13 +69,13 @@ def test_letsencrypt_is_a_name_for_its_directory_and_its_terms_are_printed() -> 
 
 @pytest.mark.parametrize("option", ["--acme=letsencrpyt", "--acme=", "--acme-email=a@shop.test"])
 def test_machine_add_checks_its_acme_options_first(shell: Shell, option: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cli.provision.addition.add_machines", lambda *_: pytest.fail("machines were contacted"))
+    monkeypatch.setattr("argosy.cli.provision.addition.add_machines", lambda *_: pytest.fail("machines were contacted"))
     refused = shell.run("machine", "add", option, "m1")
     assert refused.exit_code == 2 and "letsencrypt" in refused.stderr
 
 
 def test_machine_add_with_acme_enables_the_ingress(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cli.provision.addition.add_machines", lambda _, __, wanted: ["m1"] * wanted.ingress)
+    monkeypatch.setattr("argosy.cli.provision.addition.add_machines", lambda _, __, wanted: ["m1"] * wanted.ingress)
     with scene("") as s, in_front_of(s.fleet) as shell:
         assert "m1" in shell.ok("machine", "add", "--acme", DIRECTORY, "m1")
         assert IngressConfig.load(s.stored(CONFIG)[CONFIG]).acme == DIRECTORY
@@ -104,7 +104,9 @@ def test_only_a_person_gets_the_current_directory_as_the_default(
     (tmp_path / "compose.yaml").touch()
     assert "Missing argument 'PATH'" in shell.run("app", "deploy", cwd=tmp_path).stderr
     monkeypatch.setattr(show, "is_for_person", lambda: True)
-    monkeypatch.setattr("cli.apps.loading.load", lambda path, *_, **__: die(f"read {path.resolve()}", 7))
+    monkeypatch.setattr(
+        "argosy.cli.apps.deploying.loading.load", lambda path, *_, **__: die(f"read {path.resolve()}", 7)
+    )
     assert f"read {tmp_path}" in shell.run("app", "deploy", cwd=tmp_path).stderr
     assert "no compose.yaml" in shell.run("app", "deploy", cwd=project(tmp_path)).stderr
 

@@ -5,12 +5,12 @@ import pytest
 from actors.leader.deployment.open_ports import OpenPorts
 from actors.local.lease import MachineLease
 from actors.replica.messages import Propose
-from brain import commands
-from brain.store import COMMANDS
+from argosy_core.store import commands
+from argosy_core.store.store import COMMANDS
 from kernel.sim import Faults, World
-from runners.sim.volumes import SimVolumes
 
 from ..fleet import Fleet
+from ..ports.volumes import SimVolumes
 from ..stage import Stage
 from ..units.test_volume_operations import Site
 from . import shop as units

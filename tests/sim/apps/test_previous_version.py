@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from fleet.deploy import rollout
-from fleet.deploy.census import Target
-from fleet.unitfile._update_policy import policy
+from argosy_core.rules.deploy import rollout
+from argosy_core.rules.deploy.census import Target
+from argosy_core.rules.unitfile.directives.update_policy import policy
 from kernel.sim import Faults, World
 
 from ...previous import python_for, unpack_previous
-from .test_handovers import EDITS, writers_in
-from .writers import Service
+from .data.test_handovers import EDITS, writers_in
+from .data.writers import Service
 
 READ = """
 from fleet import records as r

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from actors.replica.expiry import Expiry
-from brain.leases import LeaseKeeper
-from fleet.apps import release
-from fleet.apps.records import Phase
-from fleet.deploy import health
-from fleet.scheduling import site_brake
+from argosy_core.rules.apps.records import Phase
+from argosy_core.rules.apps.releases import release
+from argosy_core.rules.deploy import health
+from argosy_core.rules.scheduling import site_brake
+from argosy_core.store.leases import LeaseKeeper
 from kernel.sim import World
 
 from ...compiled import needs_interpreter

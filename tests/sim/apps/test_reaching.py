@@ -11,12 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from fleet.images.port import LocalImage
-from fleet.ingress.records import ROUTES, SERVING
-from fleet.records import name_in
-from fleet.troubles import advice
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.ingress.records import ROUTES, SERVING
+from argosy_core.rules.records import name_in
+from argosy_core.rules.troubles import advice
 from kernel.sim import Faults, World
-from runners.sim.network import SimBridge
 
 from ... import docker_compose
 from ...manual import ROOT, commands
@@ -24,6 +23,7 @@ from ..files.site import stored
 from ..fleet import Fleet
 from ..images.yard import Yard
 from ..ingress.edge import SimProxy, add_proxies
+from ..ports.network import SimBridge
 from ..shell import _connected
 
 IMAGE = "r.example/app@sha256:" + "a" * 64

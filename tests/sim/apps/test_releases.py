@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.apps.records import RELEASES, RELEASES_KEPT
+from argosy_core.rules.apps.records import RELEASES, RELEASES_KEPT
 from kernel.sim import Faults, World
 
 from ..stage import Stage

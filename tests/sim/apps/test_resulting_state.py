@@ -134,10 +134,10 @@ def test_an_operator_deploys_the_unit_files_of_an_administrator_with_0_3(yard, m
     """That release did not name the volumes that images declare, and sent no checkout."""
     files = {"keeper.container": KEEPER, "web.container": WEB}
     with monkeypatch.context() as earlier:
-        earlier.setattr("cli.apps.loading.keep_volumes", lambda _, files, *__: (files, []))
-        earlier.setattr("cli.apps.loading.checkout_of", lambda _: None)
+        earlier.setattr("argosy.cli.apps.deploying.loading.keep_volumes", lambda _, files, *__: (files, []))
+        earlier.setattr("argosy.cli.apps.deploying.loading.checkout_of", lambda _: None)
         assert not deploy(yard, "site", files)
-    monkeypatch.setattr("cli.images.volumes._ask", lambda *_: Declared(("/data",)))
+    monkeypatch.setattr("argosy.cli.images.volumes._ask", lambda *_: Declared(("/data",)))
     yard.act_as(role="operator", applications=["site"])
     for image in ("x:1", "x:2", "x:3"):
         assert not deploy(yard, "site", files | {"web.container": CONTAINER.format(image)})

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.images import names
+from argosy_core.rules.images import names
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 from transport.errors import RemoteError
@@ -32,7 +32,7 @@ def yard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Yard]:
             except ArgosyError as error:
                 raise RemoteError(error.code, str(error)) from None
 
-        monkeypatch.setattr("cli.session.ClientSession.try_ask", try_ask)
+        monkeypatch.setattr("argosy.cli.session.ClientSession.try_ask", try_ask)
         yield made
 
 

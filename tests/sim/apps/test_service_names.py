@@ -14,11 +14,11 @@ from msgspec.structs import replace
 
 import argosy
 from actors.replica.messages import Propose
-from brain import commands
-from cli.commands.app import app
-from cli.session import ClientSession
-from fleet.apps.records import APPS, AppRecord
-from fleet.records import key_of
+from argosy.cli.commands.apps.app import app
+from argosy.cli.session import ClientSession
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.records import key_of
+from argosy_core.store import commands
 
 from ..files.site import stored
 from .stories.desk import Desk, open_desk

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from actors.leader.deployment.rollouts import target_of
 from actors.stored_units import new_record
-from fleet.records import Desired, StateRecord
-from fleet.scheduling import placement
-from fleet.scheduling.placement import Candidate, Placements
+from argosy_core.rules.records import Desired, StateRecord
+from argosy_core.rules.scheduling import placement
+from argosy_core.rules.scheduling.placement import Candidate, Placements
 
-from ...fleet.compose.projects import project, spec
+from ...argosy_core.rules.compose.projects import project, spec
 from ..shell import open_shell
 
 

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.apps.records import PARTS_MAX, UNITS_MAX
-from fleet.deploy._replacement import CALM_S, LOOP_RESTARTS
-from fleet.ingress.table import instance_id
-from fleet.records import ENDPOINTS, key_of
+from argosy_core.rules.apps.records import PARTS_MAX, UNITS_MAX
+from argosy_core.rules.deploy.replacement import CALM_S, LOOP_RESTARTS
+from argosy_core.rules.ingress.table import instance_id
+from argosy_core.rules.records import ENDPOINTS, key_of
 from kernel.sim import Faults, World
-from runners.sim.processes import IMAGE_S
 
 from ..ingress.edge import SimProxy, add_proxies
+from ..ports.processes import IMAGE_S
 from ..stage import Stage
 from .shop import MIGRATE, Shop, arguments, container, service
 

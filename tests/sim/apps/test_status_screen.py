@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from fleet.figures.port import Measurement
-from fleet.figures.values import MachineFigures, UnitFigures
-from runners.figures.archive import Archive
+from argosy.drivers.figures.archive import Archive
+from argosy_core.rules.figures.port import Measurement
+from argosy_core.rules.figures.values import MachineFigures, UnitFigures
 
 from ..fleet import Fleet
 from .stories.desk import open_desk

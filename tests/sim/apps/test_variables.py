@@ -11,23 +11,23 @@ from typing import Any
 
 import pytest
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from actors.operator.rights import Forbidden, check_change
 from actors.operator.verbs.image import Declared
-from fleet.cluster.limits import SECRETS_LIMIT
-from fleet.container.arguments import ContainerRun
-from fleet.images.port import Account
-from fleet.unitfile import parser
-from fleet.unitfile.dialect import marked
-from fleet.version import VERSION
+from argosy.control.access import FromToken
+from argosy.control.rights import Forbidden, check_change
+from argosy_core.rules.cluster.limits import SECRETS_LIMIT
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.images.port import Account
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.dialect import marked
+from argosy_core.rules.version import VERSION
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
 from ... import docker_compose
+from ..ports.processes import SimHandle
 from ..shell import Shell, in_front_of
 from ..storage.volume_site import VolumeSite
-from .test_data import Author
+from .data.test_data import Author
 
 STRIPE = "sk-live-4471-first"
 PASSED = {"STRIPE_SK": "${STRIPE_SK}", "SMTP_LOGIN": "${SMTP_LOGIN}", "MODE": "as-written"}
@@ -180,7 +180,7 @@ def test_an_operator_cannot_give_a_service_the_values_of_another(secret: str) ->
 
 
 def test_private_values_take_no_room_from_other_secrets(shop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("actors.operator.commands.security.secrets.SECRETS_LIMIT", replace(SECRETS_LIMIT, most=2))
+    monkeypatch.setattr("argosy.control.handlers.security.secrets.SECRETS_LIMIT", replace(SECRETS_LIMIT, most=2))
     services = {name: {"env_file": "all.env", "environment": {"DB_PASSWORD": "swordfish"}} for name in ("a", "b")}
     shop.write(**services)
     shop.set_variables("all.env", **{f"V{number}": f"v{number}" for number in range(600)})
@@ -287,7 +287,7 @@ def test_a_variable_without_a_value_does_not_widen_a_grant(shop: Site) -> None:
 def test_a_live_service_becomes_root_only_with_consent(
     shop: Site, monkeypatch: pytest.MonkeyPatch, before: str, image_uid: int, is_told: bool
 ) -> None:
-    monkeypatch.setattr("cli.images.volumes._ask", lambda *_: Declared(account=Account(image_uid, image_uid)))
+    monkeypatch.setattr("argosy.cli.images.volumes._ask", lambda *_: Declared(account=Account(image_uid, image_uid)))
     shop.write(web={"user": before})
     shop.deploy()
     shop.write(web={"user": "${OWN_UID}:${OWN_GID}"})

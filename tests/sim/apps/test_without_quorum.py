@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.container.arguments import ContainerRun
+from argosy_core.rules.container.arguments import ContainerRun
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
+from ..ports.processes import SimHandle
 from ..stage import Stage
 
 SECRET = "Secret=password,type=env,target=PASSWORD\n"

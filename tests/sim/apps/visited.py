@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from fleet.container.arguments import ContainerRun
-from fleet.ingress.table import instance_id
-from fleet.records import endpoint_key
-from fleet.workloads import HealthChanged
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.ingress.table import instance_id
+from argosy_core.rules.records import endpoint_key
+from argosy_core.rules.workloads import HealthChanged
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
 from ... import docker_compose
 from ..images.yard import Yard
 from ..ingress.edge import SimProxy, add_proxies
+from ..ports.processes import SimHandle
 from ..shell import _connected
 from .test_reaching import Cluster, add_bridges
 

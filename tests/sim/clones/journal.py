@@ -7,9 +7,10 @@ from fnmatch import fnmatch
 
 import pytest
 
-from fleet.container.arguments import ContainerRun
-from fleet.workloads import LogLine, LogPage
-from runners.sim.processes import SimHandle, SimProcesses
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.workloads import LogLine, LogPage
+
+from ..ports.processes import SimHandle, SimProcesses
 
 
 def keep_logs(patch: pytest.MonkeyPatch) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from fleet.apps.clones.records import CLONES, CloneRecord
-from fleet.apps.records import APPS, AppRecord
-from fleet.records import UNITS, UnitRecord, key_of
-from fleet.storage.volumes import REPLICATED
+from argosy.control.access import FromToken
+from argosy_core.rules.apps.clones.records import CLONES, CloneRecord
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.records import UNITS, UnitRecord, key_of
+from argosy_core.rules.storage.volumes import REPLICATED
 from kernel.sim import World
 
 from ..storage.volume_site import VolumeSite

@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from fleet.files.records import PIECES
-from fleet.images.names import pinned
-from fleet.images.records import IMAGES, TAGS, ImageRecord
-from fleet.records import SECRETS, UNITS, key_of
-from fleet.unitfile import parser
-from fleet.unitfile.dialect import unmarked
+from argosy_core.rules.files.records import PIECES
+from argosy_core.rules.images.names import pinned
+from argosy_core.rules.images.records import IMAGES, TAGS, ImageRecord
+from argosy_core.rules.records import SECRETS, UNITS, key_of
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.dialect import unmarked
 from kernel.errors import ArgosyError
 
 from ...image_archives import noise

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.figures.board import Board
-from fleet.figures.values import Disk, MachineFigures, UnitFigures
-from fleet.records import SECRETS, key_of
+from argosy_core.rules.figures.board import Board
+from argosy_core.rules.figures.values import Disk, MachineFigures, UnitFigures
+from argosy_core.rules.records import SECRETS, key_of
 from kernel.errors import ArgosyError
-from kernel.ports import Space, VolumeError
+from kernel.ports.protocols import Space, VolumeError
 from kernel.sim import Faults, World
-from runners.sim.volumes import SimVolumes
 
+from ..ports.volumes import SimVolumes
 from .site import CloneSite, container, release, with_volume
 
 GB = 1 << 30

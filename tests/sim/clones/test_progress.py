@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from runners.sim.volumes import SimVolumes
-
+from ..ports.volumes import SimVolumes
 from ..rehearsals.theatre import container, theatre
 
 __all__ = ["theatre"]

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.apps.clones.records import CLONES
-from fleet.records import key_of
+from argosy_core.rules.apps.clones.records import CLONES
+from argosy_core.rules.records import key_of
+from argosy_core.store import commands
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator.call import Call
-from actors.operator.commands.clones import api, copying, planning
-from actors.operator.verbs.app_clone import Clone
+from actors.operator.verbs.apps.clone import Clone
 from actors.replica.messages import NO_LEADER, ReplicaError
-from brain import commands
-from fleet.apps.clones.records import CLONES, ClonePhase
-from fleet.records import key_of
+from argosy.control.call import Call
+from argosy.control.handlers.clones import api, copying, planning
+from argosy_core.rules.apps.clones.records import CLONES, ClonePhase
+from argosy_core.rules.records import key_of
+from argosy_core.store import commands
 from kernel.errors import Failed
 from kernel.sim import Faults, World
 
@@ -112,7 +112,7 @@ def test_the_copy_of_a_backup_begins_although_the_read_after_its_record_is_slow(
     monkeypatch.setattr(planning, "for_backup", keep_plan)
     monkeypatch.setattr(api, "_of_source", record_only)
     monkeypatch.setattr(copying.Copy, "run", run)
-    monkeypatch.setattr("actors.operator.commands.clones.removal._interruption", lambda *_: _nothing())
+    monkeypatch.setattr("argosy.control.handlers.clones.removal._interruption", lambda *_: _nothing())
     inventory = site.ask("app.backup-inventory", name="shop")
     clone_id = site.ask("app.clone", name="shop", clone="trial")["record"]["id"]
     slow = []

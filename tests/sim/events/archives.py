@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from actors.operator.access import FromUser
 from actors.operator.command import Command
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.events.port import ArchiveError, Stretch
+from argosy.control.access import FromUser
+from argosy.drivers.storage.event_archive import SqliteArchive
+from argosy_core.rules.events.port import ArchiveError, Stretch
+from argosy_core.store import commands
 from kernel.sim import Faults, SimMachine, World
-from runners.storage.event_archive import SqliteArchive
 
 from ..fleet import Fleet
 from ..stage import Stage

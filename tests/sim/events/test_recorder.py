@@ -11,10 +11,10 @@ import pytest
 from actors.events import allowance, backlog
 from actors.operator.command import Command
 from actors.replica.messages import Propose
-from brain import commands
-from brain.store import StoreError
-from fleet.records import key_of
-from fleet.workloads import HealthChanged
+from argosy_core.rules.records import key_of
+from argosy_core.rules.workloads import HealthChanged
+from argosy_core.store import commands
+from argosy_core.store.store import StoreError
 from kernel.errors import BadRequest
 
 from ..apps.shop import Shop

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from brain.store import prefix_end
-from fleet.files.records import GRACE_S
+from argosy.control.access import FromToken
+from argosy_core.rules.files.records import GRACE_S
+from argosy_core.store.store import prefix_end
 
 from ..fleet import FleetMachine
 from ..shell import Shell, open_shell
@@ -24,8 +24,8 @@ def open_site(agents: int = 1, size: int = 1) -> Iterator[Shell]:
     """The collector searches every few seconds."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("actors.leader.deployment.file_collector.FileCollector.gather_s", 2.0)
-        patch.setattr("cli.files.imports.POLL_S", 0)
-        patch.setattr("cli.output.volume_progress.POLL_S", 0)
+        patch.setattr("argosy.cli.files.imports.POLL_S", 0)
+        patch.setattr("argosy.cli.output.volume_progress.POLL_S", 0)
         with open_shell(size, agents) as shell:
             ready = ["ready"] * (size + agents)
             until(shell, lambda: [row["state"] for row in shell.ask("machine.list", {})] == ready)

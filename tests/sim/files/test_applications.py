@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from actors.unit.secrets import UnitSecrets
-from fleet.files.records import ARCHIVES, SECRET_VERSIONS
+from argosy_core.rules.files.records import ARCHIVES, SECRET_VERSIONS
 
 from ..shell import Shell
 from .site import ON_AGENT, act_as, give_engine, let_offers_expire, open_site, stored, until

@@ -15,7 +15,7 @@ import pytest
 from actors.blobs.kinds import VOLUME
 from actors.replica.messages import TransferLeadership
 from actors.unit.secrets import UnitSecrets
-from fleet.files.archive import PIECE_BYTES
+from argosy_core.rules.files.archive import PIECE_BYTES
 
 from ..shell import Shell
 from .site import ON_AGENT, give_engine, open_site, stored, until
@@ -32,7 +32,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         (tmp_path / "shop" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "shop" / name).write_text(text)
     monkeypatch.chdir(tmp_path / "shop")
-    monkeypatch.setattr("cli.files.imports.VOLUME", replace(VOLUME, piece_bytes_max=8_000))
+    monkeypatch.setattr("argosy.cli.files.imports.VOLUME", replace(VOLUME, piece_bytes_max=8_000))
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ import pytest
 
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import unit, volume
-from cli.files.imports import fill_volumes
-from cli.session import ClientSession
-from fleet.volumes.operations import CLIENT_WAIT_S
+from argosy.cli.files.imports import fill_volumes
+from argosy.cli.session import ClientSession
+from argosy_core.rules.volumes.operations import CLIENT_WAIT_S
 
 from ..shell import Shell
 from .site import ON_AGENT, act_as, open_site, until

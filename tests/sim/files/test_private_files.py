@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from cli.files.sources import packed, read_source
-from fleet.files.archive import split
-from fleet.files.privacy import is_private, key_of_piece
-from fleet.files.records import PIECES
-from fleet.records import EncryptedSecret
+from argosy.cli.files.sources import packed, read_source
+from argosy_core.rules.files.archive import split
+from argosy_core.rules.files.privacy import is_private, key_of_piece
+from argosy_core.rules.files.records import PIECES
+from argosy_core.rules.records import EncryptedSecret
 
 from .site import ON_AGENT, open_site, stored
 

@@ -9,10 +9,10 @@ import pytest
 from actors.operator.arguments import UnitFile
 from actors.operator.verbs import deploy, unit
 from actors.unit.secrets import UnitSecrets
-from cli.files.secret_versions import pin_secrets
-from cli.session import ClientSession
-from fleet.files.records import SECRET_VERSIONS
-from fleet.records import SECRETS, EncryptedSecret, key_of
+from argosy.cli.files.secret_versions import pin_secrets
+from argosy.cli.session import ClientSession
+from argosy_core.rules.files.records import SECRET_VERSIONS
+from argosy_core.rules.records import SECRETS, EncryptedSecret, key_of
 
 from ..shell import Shell
 from .site import ON_AGENT, act_as, let_offers_expire, open_site, stored, until

@@ -10,9 +10,9 @@ import pytest
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentPropose, AgentRange
 from actors.agent.rights import check_watch
-from brain import commands
-from fleet.files import archive
-from fleet.files.records import ARCHIVES, PIECES
+from argosy_core.rules.files import archive
+from argosy_core.rules.files.records import ARCHIVES, PIECES
+from argosy_core.store import commands
 from kernel.errors import BadRequest, Failed
 from transport.router import FromAgent
 
@@ -112,7 +112,7 @@ def test_the_text_of_unit_cat_can_be_submitted_elsewhere(shell: Shell) -> None:
 
 
 def test_the_stored_bytes_are_limited(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("actors.operator.commands.deployment.shipped.OWNER_BYTES_MAX", 20_000)
+    monkeypatch.setattr("argosy.control.handlers.deployment.shipped.OWNER_BYTES_MAX", 20_000)
     shell.ok("unit", "submit", "web.service")
     Path("app.conf").write_text("two")
     assert "owner_bytes_max" in shell.run("unit", "update", "web.service").output

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.apps import release_backups
-from fleet.backups import catalog
-from fleet.version import BACKS_UP_RELEASES
-from kernel.ports import VolumeError
-from runners.backup import repository
+from argosy.drivers.backup import repository
+from argosy_core.rules.apps.releases import release_backups
+from argosy_core.rules.backups import catalog
+from argosy_core.rules.version import BACKS_UP_RELEASES
+from kernel.ports.protocols import VolumeError
 
 from ..journeys import project
 from .owner import ADOPT, Owner
@@ -237,10 +237,10 @@ def test_a_release_that_adds_a_service_with_a_new_volume_gets_its_backup(owner):
 
 
 def test_while_a_voter_is_older_only_the_client_makes_one(owner, monkeypatch):
-    monkeypatch.setattr("fleet.version.is_older", lambda _, than: than is BACKS_UP_RELEASES)
-    monkeypatch.setattr("actors.operator.first_versions.is_older", lambda _, than: than is BACKS_UP_RELEASES)
+    monkeypatch.setattr("argosy_core.rules.version.is_older", lambda _, than: than is BACKS_UP_RELEASES)
+    monkeypatch.setattr("argosy.control.first_versions.is_older", lambda _, than: than is BACKS_UP_RELEASES)
     monkeypatch.setattr(
-        "actors.operator.fleet_mirror.FleetMirror._older_than", lambda fleet, _: fleet.machines().values()
+        "argosy.control.fleet_mirror.FleetMirror._older_than", lambda fleet, _: fleet.machines().values()
     )
     assert "--backup makes a backup first" in owner.deploy()
     said = owner.deploy("--backup")

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from actors.operator.access import Forbidden, FromToken
 from actors.operator.command import Command
-from actors.operator.commands.deployment import app_releases
+from argosy.control.access import Forbidden, FromToken
+from argosy.control.handlers.deployment import app_releases
 from kernel.errors import BadRequest, Failed
 from transport.router import ClientIdentity, FromClient
 

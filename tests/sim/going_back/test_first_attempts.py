@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps.remembered import REMEMBERED
+from argosy_core.rules.apps.remembered import REMEMBERED
 
 from ..files.site import stored
 from ..journeys.project import CRASHES, PORT

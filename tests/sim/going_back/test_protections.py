@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fleet.apps.remembered import REMEMBERED
+from argosy_core.rules.apps.remembered import REMEMBERED
 
 from ..files.site import stored
 from ..journeys.project import CRASHES, PORT

@@ -28,7 +28,7 @@ def deploy_as_before(owner: Owner, services: dict) -> None:
     """Deploy and back up a project with all its ports open, as 0.11.0 did."""
     write(owner, services)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("fleet.compose.safe_ports.translate", lambda context: None)
+        patch.setattr("argosy_core.rules.compose.network.safe_ports.translate", lambda context: None)
         owner.run("app deploy shop")
     owner.back_up()
 
@@ -37,8 +37,8 @@ def deploy_in_terminal(owner: Owner, answer: bool) -> list[str]:
     """Return the questions that were asked."""
     questions = []
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cli.apps.preparation.can_ask", lambda: True)
-        patch.setattr("cli.apps.consent.agrees", lambda question: questions.append(question) or answer)
+        patch.setattr("argosy.cli.apps.deploying.preparation.can_ask", lambda: True)
+        patch.setattr("argosy.cli.apps.deploying.consent.agrees", lambda question: questions.append(question) or answer)
         owner.run("app deploy shop")
     return questions
 
@@ -130,5 +130,5 @@ def test_an_operator_closes_a_protected_port_and_is_not_asked_about_a_database(o
 
 def test_nobody_is_asked_until_all_machines_are_upgraded(owner, monkeypatch):
     deploy_as_before(owner, DB)
-    monkeypatch.setattr("cli.apps.loading.machine_versions", lambda session: {"m1": "0.11.0"})
+    monkeypatch.setattr("argosy.cli.apps.deploying.loading.machine_versions", lambda session: {"m1": "0.11.0"})
     assert not deploy_in_terminal(owner, answer=True) and owner.site.answers_on(DATABASE_PORT)

@@ -48,9 +48,9 @@ def test_in_a_terminal_a_countdown_precedes_the_deletion_of_volumes(owner, monke
 
     owner.deploy()
     backup = owner.back_up()
-    monkeypatch.setattr("cli.output.show.is_for_person", lambda: True)
+    monkeypatch.setattr("argosy.cli.output.show.is_for_person", lambda: True)
     with monkeypatch.context() as patch:
-        patch.setattr("cli.output.countdown.time.sleep", press_ctrl_c)
+        patch.setattr("argosy.cli.output.countdown.time.sleep", press_ctrl_c)
         said = owner.run("app remove shop --volumes", status=130)
     assert "cluster of m1" in said and f"shop.rows: last backup {backup}" in said and "nothing was removed" in said
     assert owner.services()
@@ -61,5 +61,5 @@ def test_in_a_terminal_a_countdown_precedes_the_deletion_of_volumes(owner, monke
 @pytest.mark.parametrize("options", ["", "--yes"])
 def test_a_pipe_and_yes_have_no_countdown(owner, monkeypatch, options):
     owner.run("app deploy shop2")
-    monkeypatch.setattr("cli.output.show.is_for_person", lambda: bool(options))
+    monkeypatch.setattr("argosy.cli.output.show.is_for_person", lambda: bool(options))
     assert owner.run(f"app remove shop2 --volumes {options}") == "shop2 is removed\ndeleted volumes: shop2.rows\n"

@@ -13,25 +13,25 @@ import pytest
 from actors.blobs.pieces import Position
 from actors.images import cleaner
 from actors.operator.arguments import UnitFile
-from actors.operator.verbs.app_backup import READ_LAYER
+from actors.operator.verbs.backups.app_backup import READ_LAYER
 from actors.replica.messages import Propose
-from brain import commands
-from cli.images import docker
-from cli.images.archive import open_archive
-from cli.images.project import fix_images
-from cli.images.push import push
-from cli.session import ClientSession, is_transient
-from fleet.apps.records import Contents, Part, release_key
-from fleet.backups import catalog
-from fleet.images import copies, names
-from fleet.images.manifest import digest_of
-from fleet.images.port import LocalImage
-from fleet.records import MACHINES, MachineRecord, key_of
-from fleet.version import VERSION
-from kernel.backups import Snapshot
+from argosy.cli.images import docker
+from argosy.cli.images.archive import open_archive
+from argosy.cli.images.project import fix_images
+from argosy.cli.images.push import push
+from argosy.cli.session import ClientSession, is_transient
+from argosy.drivers.images import layers
+from argosy_core.rules.apps.records import Contents, Part, release_key
+from argosy_core.rules.backups import catalog
+from argosy_core.rules.images import copies, names
+from argosy_core.rules.images.manifest import digest_of
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.records import MACHINES, MachineRecord, key_of
+from argosy_core.rules.version import VERSION
+from argosy_core.store import commands
 from kernel.errors import ArgosyError
+from kernel.ports.backups import Snapshot
 from kernel.sim import Faults, World
-from runners.images import layers
 from transport.codec import encode
 from transport.errors import RemoteError
 

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from fleet.images import logins
-from runners.sim.processes import SimContainers
+from argosy_core.rules.images import logins
 
 from ..apps.test_rights import CONTAINER, deploy, yard
+from ..ports.processes import SimContainers
 from .yard import Yard
 
 __all__ = ["yard"]
@@ -26,7 +26,7 @@ def test_the_longest_path_decides(image: str, user: str) -> None:
 
 def test_each_image_is_pulled_with_the_login_of_its_path(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
     def log_in(target: str, user: str) -> str:
-        monkeypatch.setattr("cli.commands.secret._password", lambda _: f"token of {user}")
+        monkeypatch.setattr("argosy.cli.commands.secret._password", lambda _: f"token of {user}")
         return yard.run("registry", "login", target, "-u", user, "--no-check").output
 
     def users() -> dict[str, str]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from kernel.errors import Failed
-from runners.sim.images import RATE_LIMITED
 
-from ..apps.repository import Repository
+from ..apps.backups.repository import Repository
 from ..apps.test_rights import deploy
+from ..ports.images import RATE_LIMITED
 from .test_takeover_images import WITH_DATA, pair  # noqa: F401 - a fixture
 
 IMAGE = "r.test/db:1"

@@ -10,17 +10,17 @@ import pytest
 from actors.leader.images import standby_images
 from actors.replica.messages import Propose
 from actors.stored_units import StoredUnits
-from brain import commands
-from fleet.images import standby
-from fleet.images.holders import HOLDERS
-from fleet.images.port import LocalImage
-from fleet.records import SECRETS, key_of
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
-from fleet.troubles import units as troubles
+from argosy_core.rules.images import standby
+from argosy_core.rules.images.holders import HOLDERS
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
+from argosy_core.rules.troubles.applications import units as troubles
+from argosy_core.store import commands
 from kernel.sim import Faults, World
-from runners.sim.images import IMAGE_BYTES, RATE_LIMITED, SimPull, SimRegistry
 
 from ..apps.test_rights import deploy
+from ..ports.images import IMAGE_BYTES, RATE_LIMITED, SimPull, SimRegistry
 from ..shell import in_front_of
 from ..updates.test_reboots import SimDistribution
 from .yard import Yard
@@ -301,7 +301,7 @@ def test_an_agent_gets_a_login_for_a_drain_but_not_as_a_spare(open_shop, monkeyp
     monkeypatch.setattr(
         SimPull, "_attempt", lambda pull, count: attempt(pull, count) if pull._source.login else pull._done("denied")
     )
-    monkeypatch.setattr("cli.commands.secret._password", lambda _: "token")
+    monkeypatch.setattr("argosy.cli.commands.secret._password", lambda _: "token")
     shop = open_shop()
     shop.ok("registry", "login", "r.test", "-u", "shop", "--no-check")
     home, other = shop.deploy_without_a_spare()

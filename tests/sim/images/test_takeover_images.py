@@ -8,14 +8,14 @@ import pytest
 
 from actors.images import cleaner
 from actors.leader.images import standby_images
-from actors.operator.verbs.standby import TAKEOVER_PLAN
-from fleet.images import names
-from fleet.images.port import LocalImage
-from fleet.standby.takeover import Choices
+from actors.operator.verbs.backups.standby import TAKEOVER_PLAN
+from argosy_core.rules.images import names
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.standby.takeover import Choices
 from kernel.sim import Faults, World
-from runners.sim.images import RATE_LIMITED, SimRegistry
 
 from ..apps.test_rights import deploy
+from ..ports.images import RATE_LIMITED, SimRegistry
 from ..shell import in_front_of
 from .yard import Yard
 
@@ -119,7 +119,7 @@ def test_the_plan_of_a_takeover_learns_what_is_missing_without_a_quorum(pair):
 
 
 def test_machine_add_says_what_the_second_server_is(pair, monkeypatch):
-    monkeypatch.setattr("cli.provision.addition.add_machines", lambda _, names, __: list(names))
+    monkeypatch.setattr("argosy.cli.provision.addition.add_machines", lambda _, names, __: list(names))
     assert "standby" not in pair.run("machine", "add", "m1").stderr
     pair.join()
     pair.world.run(10)

@@ -7,19 +7,19 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from cli.images.docker import Present
-from fleet.images import names as image_names
-from fleet.images.port import Account, LocalImage
+from argosy.cli.images.docker import Present
+from argosy.control.access import FromToken
+from argosy.drivers.images.layers import LayerFiles
+from argosy.drivers.images.space import Space
+from argosy_core.rules.images import names as image_names
+from argosy_core.rules.images.port import Account, LocalImage
 from kernel.errors import Failed
 from kernel.sim import SimMachine, World
-from runners.images.layers import LayerFiles
-from runners.images.space import Space
-from runners.sim.images import SimImageStore, SimRegistry
 
 from ...image_archives import MIB, write_archive
 from ..fleet import Fleet
+from ..ports.images import SimImageStore, SimRegistry
 from ..shell import Shell
 
 

@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from actors.operator.commands.traffic import ingress
-from fleet.cluster.firewall_commands import FirewallKind
-from fleet.ingress.coalescing import OwnProxy
-from fleet.ingress.floating import FLOATING_UNIT, Announcer, Holding, Share
-from fleet.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Server, Statistics, Traffic, Wanted
-from fleet.ingress.records import ROUTES, RouteRecord
-from fleet.ingress.request_log import Request, Search
-from fleet.ingress.unit import unit_file
-from fleet.records import name_in
+from argosy.control.access import FromToken
+from argosy.control.handlers.traffic import ingress
+from argosy_core.rules.cluster.firewall_commands import FirewallKind
+from argosy_core.rules.ingress.coalescing import OwnProxy
+from argosy_core.rules.ingress.floating import FLOATING_UNIT, Announcer, Holding, Share
+from argosy_core.rules.ingress.haproxy.request_log import Request, Search
+from argosy_core.rules.ingress.haproxy.unit import unit_file
+from argosy_core.rules.ingress.proxy import Applied, Done, ProxyError, RouteCounts, Server, Statistics, Traffic, Wanted
+from argosy_core.rules.ingress.records import ROUTES, RouteRecord
+from argosy_core.rules.records import name_in
 from kernel.sim import World
 
 from ..fleet import Fleet

@@ -9,18 +9,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from actors.host_actors import Environment
 from actors.ingress.certificate_manager import PLAN_S_MAX
 from actors.operator.command import Command
 from actors.unit.messages import ReadSecrets
-from fleet.ingress import certificate_status
-from fleet.ingress.certificates import ACCOUNT_KEY, AUTHORITY_KEY, BUNDLES, ORDERS
-from fleet.ingress.issuer import AcmeError, Window
-from fleet.ingress.orders import DAY_S, HOUR_S
-from fleet.records import SECRETS
+from argosy.host.host_actors import Environment
+from argosy_core.rules.ingress.certificates import status
+from argosy_core.rules.ingress.certificates.issuer import AcmeError, Window
+from argosy_core.rules.ingress.certificates.orders import DAY_S, HOUR_S
+from argosy_core.rules.ingress.certificates.records import ACCOUNT_KEY, AUTHORITY_KEY, BUNDLES, ORDERS
+from argosy_core.rules.records import SECRETS
 from kernel.sim import Faults, World
 
-from ... import pki
+from ...outside import pki
 from .. import fleet as simulated
 from ..acme import add_issuers
 from ..fleet import Fleet, FleetMachine
@@ -418,8 +418,8 @@ def test_scrapes_do_not_judge_unchanged_certificates_again(monkeypatch: pytest.M
     with scene("") as s:
         s.route(HOST)
         s.expect({INTERNAL: "valid"})
-        first, judged = s.metrics(), Mock(wraps=certificate_status.choose)
-        monkeypatch.setattr(certificate_status, "choose", judged)
+        first, judged = s.metrics(), Mock(wraps=status.choose)
+        monkeypatch.setattr(status, "choose", judged)
         s.world.run(10)
         remaining = "remaining_seconds", "internal", HOST
         assert s.metrics() == first | {remaining: pytest.approx(first[remaining] - 10, abs=1)}

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from fleet.ingress.table import instance_id
-from fleet.network.instances import instance_of
-from fleet.records import ENDPOINTS, EndpointRecord
-from fleet.workloads import Probe
+from argosy_core.rules.ingress.table import instance_id
+from argosy_core.rules.network.instances import instance_of
+from argosy_core.rules.records import ENDPOINTS, EndpointRecord
+from argosy_core.rules.workloads import Probe
 from kernel.sim import Faults, World
-from runners.sim.processes import SimProcesses
 
+from ..ports.processes import SimProcesses
 from .edge import Edge, file
 
 KEYS = "Route=open.test,fail-open\nRoute=closed.test\nHealthCheck=http://:PORT/\nHealthInterval=1s"

@@ -9,15 +9,15 @@ import pytest
 
 from actors.ingress.inheritance import reclaim
 from actors.ingress.messages import INGRESS, AnnounceStop
-from actors.operator.commands.traffic import ingress
 from actors.replica.messages import Propose
-from brain import commands
-from cli.doctor.examination import Examination
-from fleet.cluster.firewall_commands import FirewallKind
-from fleet.ingress.floating import FLOATING, Holding
-from fleet.ingress.front import Front
-from fleet.records import PLACES, key_of
-from fleet.troubles.report import Check, Report
+from argosy.cli.doctor.examination import Examination
+from argosy.control.handlers.traffic import ingress
+from argosy_core.rules.cluster.firewall_commands import FirewallKind
+from argosy_core.rules.ingress.floating import FLOATING, Holding
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.records import PLACES, key_of
+from argosy_core.rules.troubles.report import Check, Report
+from argosy_core.store import commands
 from kernel.errors import BadRequest, Failed
 from kernel.sim import Faults, World
 
@@ -221,7 +221,9 @@ def test_logs_are_merged_by_time_and_name_a_machine_that_is_missing(edge: Edge) 
 
 def test_the_doctor_tries_the_ingress_from_the_client(edge: Edge, monkeypatch: pytest.MonkeyPatch) -> None:
     def examine(*ports: int) -> Report:
-        monkeypatch.setattr("cli.reach.is_reachable", lambda address: address in [f"public:{port}" for port in ports])
+        monkeypatch.setattr(
+            "argosy.cli.reach.is_reachable", lambda address: address in [f"public:{port}" for port in ports]
+        )
         return Examination(session, [Check.NETWORK]).run()
 
     monkeypatch.setattr(edge.proxies["a1"], "open_ports", lambda: [80, 443])

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.ingress.ingress import IDLE_S
-from fleet.ingress.proxy import HOLD_S, Done, Wanted
+from argosy_core.rules.ingress.proxy import HOLD_S, Done, Wanted
 from kernel.sim import Faults, World
 
 from .edge import Edge, SimProxy, file

@@ -12,10 +12,18 @@ from actors.ingress.messages import INGRESS, KeepServing
 from actors.local.lease import LEASE_S
 from actors.machine import PrepareRestart
 from actors.replica.messages import Propose
-from fleet.ingress.certificates import BUNDLES
-from fleet.ingress.records import CONFIG, CONFIRMATIONS, ROUTES, SERVING, Confirmation, IngressConfig, confirmation_key
-from fleet.network.port import NetworkState
-from fleet.records import ALIVE, key_of
+from argosy_core.rules.ingress.certificates.records import BUNDLES
+from argosy_core.rules.ingress.records import (
+    CONFIG,
+    CONFIRMATIONS,
+    ROUTES,
+    SERVING,
+    Confirmation,
+    IngressConfig,
+    confirmation_key,
+)
+from argosy_core.rules.network.port import NetworkState
+from argosy_core.rules.records import ALIVE, key_of
 from kernel.errors import BadRequest
 from kernel.sim import Faults, World
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.network import absence
-from fleet.ingress.proxy import HOLD_S
+from argosy_core.rules.ingress.proxy import HOLD_S
 from kernel.sim import Faults, World
 
 from .edge import Edge, file

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from actors.agent import rights
-from fleet.unitfile.ingress.passwords import users_in
+from argosy_core.rules.unitfile.ingress.passwords import users_in
 from kernel.sim import Faults, World
 
 from .edge import Edge, file

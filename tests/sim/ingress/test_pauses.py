@@ -8,15 +8,15 @@ import pytest
 
 from actors.leader.scheduling import pauses
 from actors.machine import ShutDown
-from fleet.ingress.pauses import IN_FLIGHT_S, PAUSES
-from fleet.ingress.proxy import HOLD_S
-from fleet.ingress.records import CONFIRMATIONS
-from fleet.records import ENDPOINTS, EndpointRecord
+from argosy_core.rules.ingress.pauses import IN_FLIGHT_S, PAUSES
+from argosy_core.rules.ingress.proxy import HOLD_S
+from argosy_core.rules.ingress.records import CONFIRMATIONS
+from argosy_core.rules.records import ENDPOINTS, EndpointRecord
 from kernel.sim import Faults, World
-from runners.sim.processes import SimProcesses
 
 from ..apps.shop import arguments
 from ..apps.test_reaching import add_bridges
+from ..ports.processes import SimProcesses
 from ..steering.cloud import Rented
 from .edge import Edge, file
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from actors.operator.access import Forbidden
-from fleet.records import UNITS
+from argosy.control.access import Forbidden
+from argosy_core.rules.records import UNITS
 from kernel.errors import BadRequest
 from kernel.sim import Faults, World
 

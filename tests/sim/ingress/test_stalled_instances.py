@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.cluster.leases import LEASE_S
-from fleet.ingress.proxy import Traffic
-from fleet.ingress.silence import SILENT_S
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.ingress.outages.silence import SILENT_S
+from argosy_core.rules.ingress.proxy import Traffic
 from kernel.sim import Faults, World
 
 from .edge import Edge

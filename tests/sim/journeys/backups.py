@@ -13,25 +13,25 @@ import pytest
 from greenlet import getcurrent
 from msgspec.structs import replace
 
-from actors.operator.commands.backup import volume_backups
-from cli.apps.backups.backup import back_up
-from cli.apps.backups.clone import supply_clone
-from cli.apps.backups.cluster import back_up_cluster
-from cli.apps.backups.restore import restore
-from cli.apps.backups.session import PatientSession
-from fleet.apps.data_jobs import PROGRAM
-from fleet.backups import catalog, tasks
-from fleet.backups import jobs as backup_jobs
-from fleet.backups._history import cost_tag
-from fleet.records import key_of
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from fleet.workloads import Ended, LogLine, LogPage, Process, Started
-from kernel.backups import Repository, Snapshot
+from argosy.cli.apps.backups.backup import back_up
+from argosy.cli.apps.backups.clone import supply_clone
+from argosy.cli.apps.backups.cluster import back_up_cluster
+from argosy.cli.apps.backups.restore import restore
+from argosy.cli.apps.backups.session import PatientSession
+from argosy.control.handlers.backup import volume_backups
+from argosy.drivers.backup import integrity, repository
+from argosy_core.rules.apps.data_jobs import PROGRAM
+from argosy_core.rules.backups import catalog, tasks
+from argosy_core.rules.backups import jobs as backup_jobs
+from argosy_core.rules.backups.history import cost_tag
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume
+from argosy_core.rules.workloads import Ended, LogLine, LogPage, Process, Started
 from kernel.errors import ArgosyError
-from runners.backup import integrity, repository
-from runners.sim.processes import SimHandle, SimProcesses
+from kernel.ports.backups import Repository, Snapshot
 
 from ..fleet import Fleet
+from ..ports.processes import SimHandle, SimProcesses
 from .clock import Clock, Program
 
 ADDRESS = "/mnt/backups"
@@ -74,7 +74,7 @@ class BackupServices(logging.Handler):
             return work(self)
 
         patch.setenv(repository.CLUSTER_VARIABLE, self._cluster)
-        patch.setattr("runners.restic.process.Restic.remove_dead_locks", lambda _: None)
+        patch.setattr("argosy.drivers.restic.process.Restic.remove_dead_locks", lambda _: None)
         patch.setattr(integrity, "check", lambda *_: None)
         patch.setattr(repository, "snapshots", self._snapshots)
         patch.setattr(repository, "save_dump", self._save_dump)

@@ -17,8 +17,16 @@ from greenlet import GreenletExit, getcurrent, greenlet
 from kernel.sim import World
 
 #: The code that gets the simulator's clock and random numbers.
-_PACKAGES = ("cli.apps", "cli.commands", "cli.doctor", "cli.images", "cli.output", "cli.rebuild", "cli.settings")
-_MODULES = ("cli.following", "cli.session", "runners.backup.upkeep")
+_PACKAGES = (
+    "argosy.cli.apps",
+    "argosy.cli.commands",
+    "argosy.cli.doctor",
+    "argosy.cli.images",
+    "argosy.cli.output",
+    "argosy.cli.rebuild",
+    "argosy.cli.settings",
+)
+_MODULES = ("argosy.cli.following", "argosy.cli.session", "argosy.drivers.backup.upkeep")
 #: The shortest sleep, in seconds. Faster polling would only cost CPU time.
 SLEEP_S_MIN = 0.4
 

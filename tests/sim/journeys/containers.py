@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from fleet.container.arguments import ContainerRun
-from fleet.workloads import Event, Started
-from runners.sim.processes import SimHandle, _Shim
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.workloads import Event, Started
 
 from ..apps.shop import exit_with
 from ..fleet import Fleet
+from ..ports.processes import SimHandle, _Shim
 from .project import APP, CRASHES, FILES, ROWS, TEARS, WEB_NAMES
 
 #: Virtual seconds until a migration ends, or a broken server crashes.
@@ -81,7 +81,7 @@ class Containers:
 
         patch.setattr(SimHandle, "run", run_container)
         patch.setattr(SimHandle, "report", report_address)
-        patch.setattr("runners.sim.processes.IMAGE_S", 0.3)
+        patch.setattr("tests.sim.ports.processes.IMAGE_S", 0.3)
 
     def running(self, application: str = "") -> list[Container]:
         """Return the running containers of an application, or of all."""

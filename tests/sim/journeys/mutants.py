@@ -11,15 +11,15 @@ from typing import Any, NamedTuple
 import pytest
 from msgspec import structs
 
-from fleet.apps.exposure.transfer import Occasion
-from fleet.apps.records import Contents
+from argosy_core.rules.apps.exposure.transfer import Occasion
+from argosy_core.rules.apps.records import Contents
 from kernel.errors import Failed
 
 from .rules import Rule
 
-_COMMANDS = "actors.operator.commands"
-_TROUBLES = "actors.operator.troubles"
-_EXPOSURE = "fleet.apps.exposure"
+_COMMANDS = "argosy.control.handlers"
+_TROUBLES = "argosy.control.troubles"
+_EXPOSURE = "argosy_core.rules.apps.exposure"
 
 
 class Mutant(NamedTuple):
@@ -86,10 +86,13 @@ MUTANTS = {
     "restore_drops_stored_routes": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("route"), Rule.PROTECTION, 30),
     "restore_drops_omissions": Mutant(f"{_EXPOSURE}.carrying.carry", _forget_choices("omission"), Rule.SERVICES, 30),
     "rebuild_drops_choices": Mutant(
-        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(contents=Contents()), Rule.PROTECTION, 85
+        "argosy_core.rules.rebuild.contents.SavedState._remembered",
+        _rebuilt_with(contents=Contents()),
+        Rule.PROTECTION,
+        85,
     ),
     "rebuild_drops_window": Mutant(
-        "fleet.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 46
+        "argosy_core.rules.rebuild.contents.SavedState._remembered", _rebuilt_with(window=None), Rule.WINDOW, 46
     ),
     "rollback_drops_protections": Mutant(
         f"{_COMMANDS}.deployment.app_exposure.for_rollback", _with_old_routes(True), Rule.PROTECTION, 28
@@ -113,9 +116,11 @@ MUTANTS = {
     "former_name_is_a_bypass": Mutant(f"{_EXPOSURE}.protections._without_bypass", lambda *_: [], Rule.PROTECTION, 39),
     "port_is_published_again": Mutant(f"{_EXPOSURE}.transfer.Transfer.close", _nothing, Rule.PROTECTION, 28),
     "removal_drops_choices": Mutant(
-        "fleet.apps.remembered.at_removal", _removed_with(contents=Contents()), Rule.TELLING, 22
+        "argosy_core.rules.apps.remembered.at_removal", _removed_with(contents=Contents()), Rule.TELLING, 22
     ),
-    "removal_drops_window": Mutant("fleet.apps.remembered.at_removal", _removed_with(window=None), Rule.WINDOW, 32),
+    "removal_drops_window": Mutant(
+        "argosy_core.rules.apps.remembered.at_removal", _removed_with(window=None), Rule.WINDOW, 32
+    ),
     "remembering_is_silent": Mutant(
         f"{_COMMANDS}.deployment.app_exposure.for_deployment", _without_notes, Rule.TELLING, 22
     ),
@@ -132,23 +137,25 @@ MUTANTS = {
     ),
     "path_falls_to_shorter_route": Mutant(f"{_EXPOSURE}.routing._Routing._guard", _nothing, Rule.PROTECTION, 5741),
     # Every feature respects a failed migration.
-    "updates_do_not_wait": Mutant("fleet.claims.of_failed_migration", _nothing, Rule.UPDATES, 1333),
-    "way_back_expires": Mutant("fleet.apps.way_back.held_copies", lambda *_: set(), Rule.ADVICE, 281),
+    "updates_do_not_wait": Mutant("argosy_core.rules.claims.of_failed_migration", _nothing, Rule.UPDATES, 1333),
+    "way_back_expires": Mutant("argosy_core.rules.apps.way_back.held_copies", lambda *_: set(), Rule.ADVICE, 281),
     "last_attempt_is_undone": Mutant(
-        "fleet.apps.maintenance.with_attempt",
+        "argosy_core.rules.apps.maintenance.with_attempt",
         lambda real, window, release: real(structs.replace(window, migration=0), release),
         Rule.ADVICE,
         40,
     ),
-    "backups_are_not_marked": Mutant("fleet.backups.catalog.migration_tag", lambda *_: "none", Rule.BACKUPS, 386),
+    "backups_are_not_marked": Mutant(
+        "argosy_core.rules.backups.catalog.migration_tag", lambda *_: "none", Rule.BACKUPS, 386
+    ),
     "marked_backups_push_out_others": Mutant(
-        "fleet.backups.catalog._candidate",
+        "argosy_core.rules.backups.catalog._candidate",
         lambda real, backup: real(backup)._replace(is_marked=False),
         Rule.BACKUPS,
         60,
     ),
     "marked_backup_is_restored_silently": Mutant(
-        "fleet.apps.maintenance.about_damaged", lambda *_: "", Rule.TELLING, 26
+        "argosy_core.rules.apps.maintenance.about_damaged", lambda *_: "", Rule.TELLING, 26
     ),
     "marked_backup_opens_no_window": Mutant(
         f"{_COMMANDS}.backup.app_restores.window_for_restore",
@@ -156,7 +163,7 @@ MUTANTS = {
         Rule.WINDOW,
         26,
     ),
-    "advice_names_no_release": Mutant("fleet.apps.way_back.advice", _without_number, Rule.ADVICE, 33),
+    "advice_names_no_release": Mutant("argosy_core.rules.apps.way_back.advice", _without_number, Rule.ADVICE, 33),
 }
 
 
@@ -179,8 +186,12 @@ def _without_lease(real, healer):
 
 #: Their seeds are those of journeys of the fleet.
 POOL_MUTANTS = {
-    "ranking_counts_units": Mutant("fleet.scheduling.ranking.Ranking.best_first", _by_load, Rule.TIMIDITY, 1112),
-    "verdict_ignores_memory": Mutant("fleet.troubles._room.Room._overloads", lambda *_: (), Rule.SURVIVAL, 1004),
+    "ranking_counts_units": Mutant(
+        "argosy_core.rules.scheduling.ranking.Ranking.best_first", _by_load, Rule.TIMIDITY, 1112
+    ),
+    "verdict_ignores_memory": Mutant(
+        "argosy_core.rules.troubles.failover.room.Room._overloads", lambda *_: (), Rule.SURVIVAL, 1004
+    ),
     "verdict_ignores_images": Mutant(f"{_TROUBLES}.spare_images.missing", _empty, Rule.SURVIVAL, 1107),
     "brake_holds_a_site": Mutant(
         "actors.leader.scheduling.losses.Losses._find_lost_site", _nothing, Rule.SURVIVAL, 2049
@@ -188,9 +199,11 @@ POOL_MUTANTS = {
     "cold_start_piles_up": Mutant(
         "actors.leader.scheduling.losses.Losses.is_awaited", lambda *_: False, Rule.REST, 1180
     ),
-    "excuses_never_end": Mutant("fleet.troubles.excuses.Excuse.__post_init__", _endless, Rule.ALARMS, 1022),
-    "host_name_changes": Mutant("fleet.apps.host_names.keeps_name", lambda *_: False, Rule.DATA, 1060),
-    "window_stops_no_writers": Mutant("fleet.apps.maintenance.dependents_of", lambda *_: set(), Rule.WINDOW, 1033),
+    "excuses_never_end": Mutant("argosy_core.rules.troubles.excuses.Excuse.__post_init__", _endless, Rule.ALARMS, 1022),
+    "host_name_changes": Mutant("argosy_core.rules.apps.data.host_names.keeps_name", lambda *_: False, Rule.DATA, 1060),
+    "window_stops_no_writers": Mutant(
+        "argosy_core.rules.apps.maintenance.dependents_of", lambda *_: set(), Rule.WINDOW, 1033
+    ),
     "restore_overwrites_secret": Mutant(f"{_COMMANDS}.backup.app_restores.read_secret", _absent, Rule.SECRETS, 1071),
     "healing_ignores_lease": Mutant("actors.unit.healer.Healer._replace", _without_lease, Rule.SERVICES, 1036),
 }

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from cli.apps import compose
+from argosy.cli.apps.projects import compose
 
 from ... import docker_compose
 

@@ -12,19 +12,19 @@ from typing import Any
 
 import pytest
 
-from actors.host_actors import Environment
 from actors.leader.leader_actor import LeaderActor
-from actors.operator.access import FromToken, FromUser
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.storage.upkeep import VolumeUpkeep
-from brain import commands
-from cli.session import ClientSession
-from fleet.images.manifest import digest_of
-from fleet.images.port import LocalImage
-from fleet.records import SECRETS, key_of
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
-from fleet.unitfile import syntax
+from argosy.cli.session import ClientSession
+from argosy.control.access import FromToken, FromUser
+from argosy.host.host_actors import Environment
+from argosy_core.rules.images.manifest import digest_of
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
+from argosy_core.rules.unitfile import syntax
+from argosy_core.store import commands
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 from transport.client import SILENT_S, ClientTimeout, UnansweredError, UnreachableError
@@ -86,11 +86,11 @@ class Site(Yard):
         self._token = ""
         patch.setattr(simulated, "Environment", lambda _, *rest: Environment(self.name, *rest))
         patch.setattr(ClientSession, "try_ask", lambda *args, **named: self._request(*args, **named))
-        patch.setattr("cli.apps.sites.look_up", lambda names: {name: {"m1"} for name in names})
+        patch.setattr("argosy.cli.apps.sites.look_up", lambda names: {name: {"m1"} for name in names})
         patch.setattr(logging.getLogger("argosy"), "handlers", [logging.NullHandler()])
         patch.setattr(logging.getLogger("argosy"), "propagate", False)
         patch.setattr(
-            "actors.operator.commands.monitoring.doctor.FIGURES_S", 0.0
+            "argosy.control.handlers.monitoring.doctor.FIGURES_S", 0.0
         )  # Simulated machines report no figures.
         patch.setattr(syntax, "_lines", _cached_lines)
         project.cache_compose(patch)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import click
 
-from cli.main import cli
+from argosy.cli.main import cli
 
 from .pool.steps import ORDINARY_STEPS, STEPS_WITH_SITES
 from .steps import STEPS_WITH_PREVIEWS

@@ -11,9 +11,9 @@ import pytest
 from msgspec.structs import replace
 
 from actors.volume_worker import VolumeWorker
-from fleet.backups._kept_images import BACKUP_IMAGES, KeptImages
-from fleet.backups.jobs import Unsafe
-from fleet.records import key_of
+from argosy_core.rules.backups.jobs import Unsafe
+from argosy_core.rules.backups.kept_images import BACKUP_IMAGES, KeptImages
+from argosy_core.rules.records import key_of
 
 from . import project
 from .backups import ADDRESS, BackupServices

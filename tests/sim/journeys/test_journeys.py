@@ -42,7 +42,7 @@ def test_a_sign_on_alone_outlasts_going_back(in_file, monkeypatch):
     journey = replay(Setting(1), steps)
     assert journey.violation is None, journey.report()
     if not in_file:
-        monkeypatch.setattr("fleet.apps.exposure.files._PROTECTIONS", ("allow", "password-secret", "rate"))
+        monkeypatch.setattr("argosy_core.rules.apps.exposure.files._PROTECTIONS", ("allow", "password-secret", "rate"))
         assert replay(Setting(1), steps).violation.rule is Rule.PROTECTION
 
 
@@ -58,7 +58,7 @@ def test_a_preview_follows_the_protections_of_production(monkeypatch):
     steps = [Deploy(adopts=True), Preview(), protect, Preview(), ClosePullRequest()]
     journey = replay(Setting(1, has_storage=True), steps)
     assert (journey.violation, journey.steps) == (None, steps), journey.report(with_output=True)
-    monkeypatch.setattr("fleet.apps.clones._preview_routes.lacks_protection", lambda present, wanted: False)
+    monkeypatch.setattr("argosy_core.rules.apps.clones.preview_routes.lacks_protection", lambda present, wanted: False)
     assert replay(Setting(1), steps[:3]).violation.rule is Rule.PROTECTION
 
 

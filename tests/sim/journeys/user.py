@@ -11,8 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from actors.operator.verbs.app import ReleaseRow
-from cli.following import INTERRUPTED
+from actors.operator.verbs.apps.app import ReleaseRow
+from argosy.cli.following import INTERRUPTED
 
 from ..notify.pager import Pager
 from . import project, rules

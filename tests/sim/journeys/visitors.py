@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
-from fleet.ingress._sign_on import login_name
-from fleet.ingress.proxy import Layout, Wanted
-from fleet.unitfile.ingress.route_options import NO_OPTIONS
+from argosy_core.rules.ingress.haproxy.sign_on import login_name
+from argosy_core.rules.ingress.proxy import Layout, Wanted
+from argosy_core.rules.unitfile.ingress.route_options import NO_OPTIONS
 
 from .containers import Container
 

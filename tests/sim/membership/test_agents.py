@@ -16,10 +16,21 @@ from actors.agent.rights import check_command, check_range, permitted
 from actors.operator.command import Command
 from actors.replica.messages import KeepAlive, Propose, Query, Range, TimeToLive
 from actors.store_client import to_json
-from brain.store import Store, prefix_end
-from fleet.deploy.rollout import Phase
-from fleet.records import ALIVE, MACHINES, ORDERS, PLACES, ROLLOUTS, SECRETS, STATES, UNITS, VERSIONS, key_of
-from fleet.unitfile import parser
+from argosy_core.rules.deploy.rollout import Phase
+from argosy_core.rules.records import (
+    ALIVE,
+    MACHINES,
+    ORDERS,
+    PLACES,
+    ROLLOUTS,
+    SECRETS,
+    STATES,
+    UNITS,
+    VERSIONS,
+    key_of,
+)
+from argosy_core.rules.unitfile import parser
+from argosy_core.store.store import Store, prefix_end
 from kernel.mailbox import Promise
 from kernel.sim import Faults, World
 from transport.router import FromAgent
@@ -211,7 +222,7 @@ def test_an_agent_neither_sees_nor_ends_the_lease_of_another_machine() -> None:
 def test_the_leases_of_a_large_fleet_last_longer_and_are_renewed_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each agent costs the voters less, keeps its lease, and is still noticed when it fails."""
     monkeypatch.setattr(server, "LEASE_MS_PER_AGENT", 16_000)
-    monkeypatch.setattr("fleet.cluster.leases.LARGE_FLEET", 1)
+    monkeypatch.setattr("argosy_core.rules.cluster.leases.LARGE_FLEET", 1)
     world = World(1, Faults())
     with world:
         fleet = _fleet(world, agents=2)

@@ -10,9 +10,9 @@ import pytest
 
 from actors.operator.command import Command
 from actors.replica.messages import Range, StillMember
-from brain.raft import Kind, Message
-from brain.store import prefix_end
-from fleet.records import AGENTS
+from argosy_core.rules.records import AGENTS
+from argosy_core.store.raft import Kind, Message
+from argosy_core.store.store import prefix_end
 from kernel.sim import Faults, World
 from transport.router import ClientIdentity, FromClient
 from transport.tls import IdentityError

@@ -13,12 +13,12 @@ from actors.agent import agent, server, streams, writes
 from actors.agent.messages import AgentRange, AgentStatus, AgentStream
 from actors.replica import presence
 from actors.replica.messages import NO_LEADER, KeepAlive, Propose, Range, ReplicaError, ReplicaUp, TransferLeadership
-from brain import commands
-from brain.store import StoreError
-from fleet.cluster.grace import PAST_STALLS, PastStalls
-from fleet.cluster.leases import LEASE_S
-from fleet.cluster.stalls import STALLS
-from fleet.records import ALIVE, key_of
+from argosy_core.rules.cluster.grace import PAST_STALLS, PastStalls
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.cluster.stalls import STALLS
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.store import commands
+from argosy_core.store.store import StoreError
 from kernel.actor import AskTimeout
 from kernel.mailbox import Promise
 from kernel.sim import Faults, World

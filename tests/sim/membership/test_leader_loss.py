@@ -1,4 +1,4 @@
-"""The silent loss of the leader stops nothing on other machines. ``bench/leader_losses.py`` repeats it 500 times."""
+"""The silent loss of the leader stops nothing on other machines. ``bench/outages/leader_losses.py`` repeats it 500 times."""
 
 from __future__ import annotations
 

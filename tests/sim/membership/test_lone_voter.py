@@ -8,7 +8,7 @@ import pytest
 
 from actors.replica.messages import Propose
 from actors.replica.state import TICK_S
-from brain import commands
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 from kernel.timer import Timer
 

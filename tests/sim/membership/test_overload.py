@@ -7,10 +7,10 @@ import pytest
 from actors.agent import read_window, server, writes
 from actors.agent.messages import AgentPropose, AgentRange, AgentStatus
 from actors.replica.messages import NO_SPACE, Propose, Range, ReplicaError
-from brain import commands
-from fleet.ingress.records import SERVING, confirmation_key, confirmations_prefix
-from fleet.network.records import MEMBERS
-from fleet.records import ALIVE, ENDPOINTS, PLACES, STATES, key_of
+from argosy_core.rules.ingress.records import SERVING, confirmation_key, confirmations_prefix
+from argosy_core.rules.network.records import MEMBERS
+from argosy_core.rules.records import ALIVE, ENDPOINTS, PLACES, STATES, key_of
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 from kernel.task import Wait
 

@@ -8,7 +8,7 @@ import pytest
 
 from actors.operator.command import Command
 from actors.replica.messages import TransferLeadership
-from fleet.retirement.records import RETIREMENT, STALLED_S, Retirement
+from argosy_core.rules.retirement.records import RETIREMENT, STALLED_S, Retirement
 from kernel.sim import Faults, World
 
 from ..retiring import operating, retire, voters

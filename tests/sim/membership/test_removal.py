@@ -10,10 +10,10 @@ from click.testing import CliRunner
 from actors.operator.command import Command
 from actors.replica.membership import RemovedError
 from actors.replica.messages import ChangeConfig, Propose
-from brain import commands
-from cli.commands.machine import machine_remove
-from cli.session import ClientSession
-from fleet.records import AGENTS, MACHINES, REMOVED, key_of
+from argosy.cli.commands.clusters.machine import machine_remove
+from argosy.cli.session import ClientSession
+from argosy_core.rules.records import AGENTS, MACHINES, REMOVED, key_of
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ...mock_session import mock_session

@@ -9,14 +9,14 @@ from unittest import mock
 import pytest
 
 from actors.replica.messages import TransferLeadership
-from cli.output.show import amount
-from fleet.figures.board import Board
-from fleet.figures.values import Disk, MachineFigures
-from fleet.storage.cluster import CLUSTER, StorageCluster
-from kernel.ports import VolumeError
+from argosy.cli.output.show import amount
+from argosy_core.rules.figures.board import Board
+from argosy_core.rules.figures.values import Disk, MachineFigures
+from argosy_core.rules.storage.cluster import CLUSTER, StorageCluster
+from kernel.ports.protocols import VolumeError
 from kernel.sim import Faults, World
-from runners.sim.volumes import SimVolumes
 
+from ..ports.volumes import SimVolumes
 from ..retiring import operating, retire, voters
 from ..shell import Shell
 from ..stage import Stage

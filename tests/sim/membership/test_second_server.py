@@ -8,8 +8,8 @@ import pytest
 
 from actors.machine import ShutDown
 from actors.operator.command import Command
-from host.recovery._takeover import stop_leading
-from host.shutdown import STOP_UNITS_S
+from argosy.host.recovery.takeover import stop_leading
+from argosy.host.shutdown import STOP_UNITS_S
 from kernel.sim import Faults, World
 
 from ..fleet import Fleet

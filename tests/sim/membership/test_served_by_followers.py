@@ -10,10 +10,10 @@ from actors.agent import agent, server, shared_ranges, voter_choice
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import RANGES_MAX, AgentReads, AgentStream, WantedWatch
 from actors.replica.messages import Propose, Range, ReplicaError, TransferLeadership
-from brain import commands
-from brain.store import prefix_end
-from fleet.network.records import MEMBERS
-from fleet.records import ALIVE, SECRETS, key_of
+from argosy_core.rules.network.records import MEMBERS
+from argosy_core.rules.records import ALIVE, SECRETS, key_of
+from argosy_core.store import commands
+from argosy_core.store.store import prefix_end
 from kernel.mailbox import Promise
 from kernel.sim import Faults, World
 

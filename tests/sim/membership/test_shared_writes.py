@@ -7,10 +7,10 @@ from statistics import median
 import pytest
 
 from actors.agent import writes
-from brain import commands
-from fleet.ingress.records import CONFIRMATIONS, SERVING, confirmation_key
-from fleet.network.records import MEMBERS
-from fleet.records import key_of
+from argosy_core.rules.ingress.records import CONFIRMATIONS, SERVING, confirmation_key
+from argosy_core.rules.network.records import MEMBERS
+from argosy_core.rules.records import key_of
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..ingress.edge import Edge, file

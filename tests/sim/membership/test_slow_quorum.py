@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from actors.replica.messages import NO_LEADER
-from fleet.storage.cluster import CLUSTER
+from argosy_core.rules.storage.cluster import CLUSTER
 from kernel.sim import Faults, World
 
 from ..storage.test_servers import Site

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 import pytest
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.ingress.certificates import BUNDLES
-from fleet.records import SECRETS, key_of
-from fleet.storage.cluster import CLIENT_KEY
+from argosy_core.rules.ingress.certificates.records import BUNDLES
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY
+from argosy_core.store import commands
 
 from ..shell import SERVICE, Shell, open_shell
 

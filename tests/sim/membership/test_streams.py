@@ -10,14 +10,14 @@ import pytest
 from actors.agent import agent, range_logs, streams
 from actors.agent.errors import NotAllowed
 from actors.agent.messages import AgentStream, StreamAnswer, WantedWatch
-from actors.operator.troubles import watches as watch_limits
 from actors.replica.messages import Propose, Watch, Watched, WatchEnded
 from actors.store_client import StoreClient
-from brain import commands
-from brain.store import prefix_end
-from fleet.apps.records import APPS
-from fleet.network.records import MEMBERS, NETWORK
-from fleet.records import ALIVE, ENDPOINTS, PLACES, SECRETS, STATES, UNITS, EndpointRecord, key_of
+from argosy.control.troubles.doctor import watches as watch_limits
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.network.records import MEMBERS, NETWORK
+from argosy_core.rules.records import ALIVE, ENDPOINTS, PLACES, SECRETS, STATES, UNITS, EndpointRecord, key_of
+from argosy_core.store import commands
+from argosy_core.store.store import prefix_end
 from kernel.sim import Faults, SimNet, World
 from transport.codec import pack
 from transport.router import BULK, LARGE_BYTES, FromAgent
@@ -341,7 +341,7 @@ def test_the_limit_of_ranges_refuses_no_range_that_is_watched_already(world, mon
 
 
 def test_the_limit_of_ranges_does_not_depend_on_that_of_the_stores_own_watches(world, monkeypatch):
-    monkeypatch.setattr("brain.watch.WATCHES_MAX", 200)
+    monkeypatch.setattr("argosy_core.store.watch.WATCHES_MAX", 200)
     site = Site(world)
     wanted = [WantedWatch(number, PLAIN + b"%d" % number, None, site.store.revision + 1) for number in range(250)]
     answer = site.ask_as_a1(AgentStream(0, 1, 0, wanted))

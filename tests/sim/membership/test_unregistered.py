@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from actors.replica.messages import ChangeConfig, Propose
-from brain import commands
-from fleet.records import MACHINES, MachineRecord, key_of
+from argosy_core.rules.records import MACHINES, MachineRecord, key_of
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..retiring import operating

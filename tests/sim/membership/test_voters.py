@@ -8,7 +8,7 @@ import pytest
 
 from actors.operator.command import Command
 from actors.replica.messages import ForwardedChange, Quarantine, ReadIndex, StateHash
-from fleet.cluster.voters import REPLACE_S, STEADY_S
+from argosy_core.rules.cluster.voters import REPLACE_S, STEADY_S
 from kernel.sim import Faults, SimMachine, World
 
 from ..fleet import Fleet

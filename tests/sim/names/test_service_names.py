@@ -11,20 +11,20 @@ import pytest
 
 from actors.network import absence, followed, service_names
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.network.attachments import Attached, Attachment
-from fleet.network.lookup import Found
-from fleet.network.names_port import Flows
-from fleet.network.port import NetworkState
-from fleet.network.records import CONFIG, MEMBERS, MemberRecord, Mode, NetworkConfig
-from fleet.network.services import ADDRESSES, ALIASES, SERVICES
-from fleet.network.translation import TABLE
-from fleet.records import ENDPOINTS
-from fleet.unitfile.container.section import PrivateNetwork
+from argosy_core.rules.network.attachments import Attached, Attachment
+from argosy_core.rules.network.lookup import Found
+from argosy_core.rules.network.names_port import Flows
+from argosy_core.rules.network.port import NetworkState
+from argosy_core.rules.network.records import CONFIG, MEMBERS, MemberRecord, Mode, NetworkConfig
+from argosy_core.rules.network.services import ADDRESSES, ALIASES, SERVICES
+from argosy_core.rules.network.translation import TABLE
+from argosy_core.rules.records import ENDPOINTS
+from argosy_core.rules.unitfile.container.section import PrivateNetwork
+from argosy_core.store import commands
 from kernel.sim import Faults, World
-from runners.sim.names import SimNames
 
 from ..fleet import Fleet
+from ..ports.names import SimNames
 from ..stage import Stage
 
 PORT = "[X-Argosy]\nPort=http\n"

@@ -14,24 +14,24 @@ from functools import partial
 import msgspec
 import pytest
 
-from cli.apps.folder import units_of
-from fleet.apps.records import APPS, AppRecord
-from fleet.compose.source import Source
-from fleet.compose.translation import translate
-from fleet.container.arguments import ContainerRun
-from fleet.network import isolation, translation
-from fleet.network.attachments import Attachment
-from fleet.network.lookup import Found, Meaning
-from fleet.network.port import NetworkError, NetworkState
-from fleet.network.records import MEMBERS, MemberRecord, names_in_member_key
-from fleet.records import ENDPOINTS, EndpointRecord
-from fleet.workloads import Hello, Started
+from argosy.cli.apps.projects.folder import units_of
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.compose.source import Source
+from argosy_core.rules.compose.translation import translate
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.network import isolation, translation
+from argosy_core.rules.network.attachments import Attachment
+from argosy_core.rules.network.lookup import Found, Meaning
+from argosy_core.rules.network.port import NetworkError, NetworkState
+from argosy_core.rules.network.records import MEMBERS, MemberRecord, names_in_member_key
+from argosy_core.rules.records import ENDPOINTS, EndpointRecord
+from argosy_core.rules.workloads import Hello, Started
 from kernel.sim import World
-from runners.sim.names import SimNames
-from runners.sim.network import SimBridge
-from runners.sim.processes import SimHandle
 
 from ..fleet import Fleet, FleetFailure, _disturb, faults_of
+from ..ports.names import SimNames
+from ..ports.network import SimBridge
+from ..ports.processes import SimHandle
 from ..stage import Stage
 from . import nft
 

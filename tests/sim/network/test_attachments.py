@@ -15,15 +15,15 @@ from actors.machine import Identity
 from actors.network import members
 from actors.operator.command import Command
 from actors.ports import Ports
-from brain import commands
-from fleet.network import attachments, isolation
-from fleet.network.port import NetworkError
-from fleet.network.records import MEMBERS, MemberRecord
-from fleet.records import ALIVE, EndpointRecord, NamedPort, key_of
-from fleet.unitfile.container import companions
+from argosy_core.rules.network import attachments, isolation
+from argosy_core.rules.network.port import NetworkError
+from argosy_core.rules.network.records import MEMBERS, MemberRecord
+from argosy_core.rules.records import ALIVE, EndpointRecord, NamedPort, key_of
+from argosy_core.rules.unitfile.container import companions
+from argosy_core.store import commands
 from kernel.sim import Faults, SimMachine, World
-from runners.sim.network import SimBridge
 
+from ..ports.network import SimBridge
 from . import nft
 from .test_overlay import Networked
 

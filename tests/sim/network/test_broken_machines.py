@@ -8,8 +8,8 @@ import pytest
 
 from actors.network.overlay import READING_S
 from actors.unit.hooks.names import NETWORK_WAIT_S
-from fleet.network import isolation
-from fleet.network.port import NetworkState
+from argosy_core.rules.network import isolation
+from argosy_core.rules.network.port import NetworkState
 from kernel.sim import Faults, World
 
 from .test_attachments import WithContainers

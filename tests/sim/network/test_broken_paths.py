@@ -11,10 +11,10 @@ import pytest
 
 from actors.operator.command import Command
 from actors.replica.messages import TransferLeadership
-from cli.apps.folder import units_of
-from fleet.compose.source import Source
-from fleet.compose.translation import translate
-from fleet.reach.records import REACH
+from argosy.cli.apps.projects.folder import units_of
+from argosy_core.rules.compose.source import Source
+from argosy_core.rules.compose.translation import translate
+from argosy_core.rules.reach.records import REACH
 from kernel.sim import Faults, World
 
 from ..stage import Stage

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import msgspec
 import pytest
 
-from fleet.network import attachments
-from fleet.network.records import FURTHER_ALLOWED
+from argosy_core.rules.network import attachments
+from argosy_core.rules.network.records import FURTHER_ALLOWED
 from kernel.sim import Faults, World
 
 from . import connected

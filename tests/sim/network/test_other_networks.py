@@ -7,12 +7,12 @@ from ipaddress import IPv4Network
 import pytest
 from msgspec.structs import replace
 
-from fleet.network.ranges import DEFAULT_RANGES
-from fleet.network.records import Mode, NetworkConfig
-from fleet.troubles._other_networks import of_tailscale
-from fleet.troubles.report import Findings
-from runners.sim.network import SimOverlay
+from argosy_core.rules.network.ranges import DEFAULT_RANGES
+from argosy_core.rules.network.records import Mode, NetworkConfig
+from argosy_core.rules.troubles.infrastructure.other_networks import of_tailscale
+from argosy_core.rules.troubles.report import Findings
 
+from ..ports.network import SimOverlay
 from ..scheduling.test_unequal_machines import pool_of
 
 __all__ = ["pool_of"]

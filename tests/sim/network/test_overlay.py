@@ -12,14 +12,14 @@ from msgspec import structs
 from actors.agent.errors import NotAllowed
 from actors.agent.rights import check_command
 from actors.operator.command import Command
-from actors.operator.commands.traffic import network_check
-from brain import commands
-from fleet.network.ranges import Route
-from fleet.network.records import CONFIG, NETWORK, PEERS, SUBNETS
+from argosy.control.handlers.traffic import network_check
+from argosy_core.rules.network.ranges import Route
+from argosy_core.rules.network.records import CONFIG, NETWORK, PEERS, SUBNETS
+from argosy_core.store import commands
 from kernel.sim import Faults, World
-from runners.sim.network import SimNetwork, SimOverlay, simulated_peer
 
 from ..fleet import Fleet
+from ..ports.network import SimNetwork, SimOverlay, simulated_peer
 from ..shell import in_front_of
 
 

@@ -12,15 +12,15 @@ from msgspec.structs import replace
 from actors.network.attachments import LINGER_S, SWEEP_S, Attach, Detach
 from actors.network.departures import RETURN_S
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.network import attachments, isolation, translation
-from fleet.network.attachments import Attachment
-from fleet.network.lookup import Absent, Found, Unknown
-from fleet.network.names_port import Flows
-from fleet.network.port import NetworkError
-from fleet.network.records import MEMBERS
-from fleet.network.services import ALIASES, AliasRecord
-from fleet.records import ALIVE, key_of
+from argosy_core.rules.network import attachments, isolation, translation
+from argosy_core.rules.network.attachments import Attachment
+from argosy_core.rules.network.lookup import Absent, Found, Unknown
+from argosy_core.rules.network.names_port import Flows
+from argosy_core.rules.network.port import NetworkError
+from argosy_core.rules.network.records import MEMBERS
+from argosy_core.rules.network.services import ALIASES, AliasRecord
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..large import large_rules

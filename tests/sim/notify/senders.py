@@ -7,8 +7,8 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
 
-from fleet.notify.port import Message, Outcome
-from fleet.notify.services import service_of
+from argosy_core.rules.notify.port import Message, Outcome
+from argosy_core.rules.notify.services import service_of
 from kernel.sim import SimMachine
 
 from ..fleet import Fleet

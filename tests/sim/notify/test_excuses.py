@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.updates.rounds import VERDICT_S
-from runners.sim import volumes
+from argosy_core.rules.updates.rounds import VERDICT_S
 
 from ..apps import shop
 from ..apps.shop import arguments
+from ..ports import volumes
 from .pager import TOLD_S
 from .test_outages import ON_AGENT
 from .watched import SITE, Watched, watched

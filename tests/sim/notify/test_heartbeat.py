@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from actors.host_actors import Environment
 from actors.leader.monitoring.notifier import STALE_S, Notifier
-from actors.operator.troubles.ingress import IngressTroubles
-from fleet.notify.heartbeat import BEAT_S
-from fleet.notify.port import Outcome
+from argosy.control.troubles.ingress import IngressTroubles
+from argosy.host.host_actors import Environment
+from argosy_core.rules.notify.heartbeat import BEAT_S
+from argosy_core.rules.notify.port import Outcome
 from kernel.errors import ArgosyError
 
 from .. import fleet as simulated

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.ingress.proxy import Traffic
-from fleet.notify import delivery
-from fleet.notify.records import TARGETS, WAITING, Target
+from argosy_core.rules.ingress.proxy import Traffic
+from argosy_core.rules.notify import delivery
+from argosy_core.rules.notify.records import TARGETS, WAITING, Target
+from argosy_core.store import commands
 
 from .watched import SITE, Watched, watched
 

@@ -9,10 +9,10 @@ import pytest
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.standby.late_writes import report
-from brain import commands
-from fleet.cluster.late_writes import Sighting
-from fleet.cluster.lineage import LINEAGE, Lineage, LostMachine, Recovery
-from kernel.backups import Snapshot
+from argosy_core.rules.cluster.late_writes import Sighting
+from argosy_core.rules.cluster.lineage import LINEAGE, Lineage, LostMachine, Recovery
+from argosy_core.store import commands
+from kernel.ports.backups import Snapshot
 from kernel.sim import Faults, World
 
 from ..stage import Stage

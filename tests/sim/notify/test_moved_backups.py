@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.workloads import Ended, Started
-from runners.sim.processes import SimHandle
+from argosy_core.rules.workloads import Ended, Started
 
+from ..ports.processes import SimHandle
 from ..settings.estate import open_estate
 
 URL = "json://127.0.0.1/hook"

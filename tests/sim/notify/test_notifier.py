@@ -11,8 +11,8 @@ import pytest
 from actors.leader.monitoring import notifier
 from actors.operator.command import Command
 from actors.replica.messages import TransferLeadership
-from fleet.notify.port import SEND_S, Outcome
-from fleet.notify.records import NOTICES, NOTIFY, TARGETS_MAX
+from argosy_core.rules.notify.port import SEND_S, Outcome
+from argosy_core.rules.notify.records import NOTICES, NOTIFY, TARGETS_MAX
 from kernel.sim import Faults, World
 
 from ..apps.shop import Shop

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from actors.update import updater
-from fleet.notify.damping import Damper
+from argosy_core.rules.notify.damping import Damper
 from kernel.sim import Faults, World
 
 from .. import half_dead

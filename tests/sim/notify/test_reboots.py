@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from actors.machine import ShutDown
-from brain import locks
-from fleet.storage.status import STATUS, Health, MemberStatus, StorageStatus
-from fleet.troubles import planned
+from argosy_core.rules.storage.status import STATUS, Health, MemberStatus, StorageStatus
+from argosy_core.rules.troubles import planned
+from argosy_core.store import locks
 from kernel.sim import Faults, World
 
 from ..storage.volume_site import VolumeSite

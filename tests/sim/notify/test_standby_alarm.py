@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.notify.port import Outcome
-from fleet.rebuild.records import REBUILD, Rebuild
+from argosy_core.rules.notify.port import Outcome
+from argosy_core.rules.rebuild.records import REBUILD, Rebuild
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..fleet import Fleet, MemoryFile

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.storage.status import STATUS, Health, StorageStatus
-from kernel.replicated import Usage
+from argosy_core.rules.storage.status import STATUS, Health, StorageStatus
+from kernel.ports.replicated import Usage
 from kernel.sim import Faults, World
-from runners.sim.replicated import SimReplicated
 
+from ..ports.replicated import SimReplicated
 from ..storage.test_reports import HEALTHY
 from ..storage.volume_site import DATA, VolumeSite, unit
 from .senders import add_senders

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from unittest.mock import patch
 
-from fleet.backups.jobs import BackupJob, Flaw, Unsafe
-from fleet.workloads import Ended
-from runners.sim.processes import SimHandle
+from argosy_core.rules.backups.jobs import BackupJob, Flaw, Unsafe
+from argosy_core.rules.workloads import Ended
 
+from ..ports.processes import SimHandle
 from .test_notifier import Scene, scene
 
 UNIT = "backup-var-lib-db.service"
@@ -16,7 +16,7 @@ UNIT = "backup-var-lib-db.service"
 def back_up(s: Scene, status: int, no_block: bool = False) -> None:
     """One run with this exit status, and the time for its notification."""
 
-    with patch("runners.sim.processes.Ended", lambda step: Ended(step, code=status if step == "start.0" else 0)):
+    with patch("tests.sim.ports.processes.Ended", lambda step: Ended(step, code=status if step == "start.0" else 0)):
         s.fleet.do("unit.restart", units=[UNIT], no_block=no_block)
         s.world.run(90)
 

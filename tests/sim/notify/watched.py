@@ -9,11 +9,11 @@ from dataclasses import replace
 import pytest
 
 from kernel.sim import Faults, World
-from runners.sim.processes import SimProcesses
 
 from ..apps import shop as units
 from ..fleet import Fleet
 from ..ingress.edge import Edge
+from ..ports.processes import SimProcesses
 from ..updates.test_reboots import SimDistribution
 from .pager import Pager
 from .senders import add_senders

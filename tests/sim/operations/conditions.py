@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from fleet.records._sides import unit_of
+from argosy_core.rules.records.sides import unit_of
 
 from .cluster import SMALLEST, Layout
 from .operations import Novelty

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import NamedTuple
 
-from cli.following import INTERRUPTED
+from argosy.cli.following import INTERRUPTED
 
 from .cluster import REBOOT_S
 from .operations import Novelty

@@ -13,18 +13,28 @@ from operator import methodcaller
 import pytest
 from msgspec.structs import replace
 
-from brain.store import prefix_end
-from fleet.container.arguments import ContainerRun
-from fleet.files.layout import Done, Found
-from fleet.files.written import Written
-from fleet.records import EndpointRecord
-from fleet.records.endpoints import endpoints_prefix
-from fleet.workloads import Activity, Event, Exchange, HealthChanged, Inside, LogLine, LogPage, Process, Started
-from runners.sim.processes import SimHandle, SimProcesses, _Shim
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.files.layout import Done, Found
+from argosy_core.rules.files.written import Written
+from argosy_core.rules.records import EndpointRecord
+from argosy_core.rules.records.endpoints import endpoints_prefix
+from argosy_core.rules.workloads import (
+    Activity,
+    Event,
+    Exchange,
+    HealthChanged,
+    Inside,
+    LogLine,
+    LogPage,
+    Process,
+    Started,
+)
+from argosy_core.store.store import prefix_end
 
 from ..fleet import Fleet
 from ..folders import SimFolders
 from ..journeys.containers import REPLICATED
+from ..ports.processes import SimHandle, SimProcesses, _Shim
 from .sites import APP, DATABASE, SETTINGS, Service, Site
 
 #: Docker's defaults: the seconds between two checks, and the failures after which a container is unhealthy.
@@ -261,7 +271,7 @@ class Programs:
         patch.setattr(SimProcesses, "read_log", read_log)
         patch.setattr(SimHandle, "run", run_program)
         patch.setattr(SimHandle, "report", report_ports)
-        patch.setattr("runners.sim.processes.IMAGE_S", 0.3)
+        patch.setattr("tests.sim.ports.processes.IMAGE_S", 0.3)
 
     def _teach_folders(self, patch: pytest.MonkeyPatch) -> None:
         def written(folders: SimFolders, owner: str, digests: Mapping[str, bytes], done: Found) -> None:

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from fleet.ingress.proxy import HOLD_S
-from runners.sim.processes import SimHandle
+from argosy_core.rules.ingress.proxy import HOLD_S
 
+from ..ports.processes import SimHandle
 from .project import NEW, OLD
 from .sites import APP, DATABASE, SITES, UPLOADS, Service, Site
 from .table import TABLE

@@ -8,7 +8,7 @@ import pytest
 
 from kernel.sim import Faults, World
 
-from ...dns_providers import ORIGIN, Row, credentials
+from ...outside.dns_providers import ORIGIN, Row, credentials
 from ..membership.test_retirement import cluster, start_database, start_on
 from ..person import OUT_OF_DATE, agree, assert_tied
 from ..retiring import operating
@@ -63,7 +63,7 @@ def test_a_tour_visits_the_machines_that_it_has_named(monkeypatch):
         world.run(60)
 
     visitor = mock.MagicMock(**{"fetch.return_value": ""})
-    monkeypatch.setattr("cli.commands.ingress_steering.Visitor", lambda *_: visitor)
+    monkeypatch.setattr("argosy.cli.commands.traffic.ingress_steering.Visitor", lambda *_: visitor)
     with World(1, Faults()) as world:
         rented = Rented(world, monkeypatch, 1, 2)
         rented.enable()

@@ -11,7 +11,7 @@ from itertools import groupby
 import msgspec
 import pytest
 
-from actors.unit._start_checks import StartChecks
+from actors.unit.start_checks import StartChecks
 
 from .cluster import HOME
 from .outcomes import DEADLINE_S

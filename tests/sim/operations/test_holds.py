@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from fleet.ingress.proxy import HOLD_S
+from argosy_core.rules.ingress.proxy import HOLD_S
 
 from .project import NEW
 from .sites import APP, HOST

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator.first_versions import MachineVersion
-from cli.session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession
+from argosy.cli.session import FAILED, TIMED_OUT, UNREACHABLE, ClientSession
+from argosy.control.first_versions import MachineVersion
 from transport.client import UnansweredError
 from transport.errors import RemoteError
 

@@ -6,8 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from runners.sim.processes import SimHandle
-
+from ..ports.processes import SimHandle
 from .cluster import HOME
 from .project import NEW
 from .table import TABLE

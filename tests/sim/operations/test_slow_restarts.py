@@ -7,7 +7,7 @@ import math
 import pytest
 
 import argosy
-from cli.session import FAILED, TIMED_OUT
+from argosy.cli.session import FAILED, TIMED_OUT
 
 from .outcomes import DEADLINE_S
 from .sites import APP

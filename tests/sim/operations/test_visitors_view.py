@@ -6,8 +6,7 @@ import math
 
 import pytest
 
-from runners.sim.processes import SimHandle
-
+from ..ports.processes import SimHandle
 from .cluster import HOME
 from .outcomes import DEADLINE_S
 from .programs import CHECK_S, RETRIES

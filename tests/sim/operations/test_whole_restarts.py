@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from cli.session import FAILED
+from argosy.cli.session import FAILED
 
 from .programs import Programs
 from .sites import APP, DATABASE, Service, Site

@@ -11,9 +11,9 @@ from collections import Counter
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from fleet.ingress import request_log
-from fleet.ingress.proxy import HOLD_S, Done, RouteCounts, Server, Statistics, Traffic, Wanted
-from fleet.ingress.response_times import BOUNDS_MS, ResponseTimes
+from argosy_core.rules.ingress.haproxy import request_log
+from argosy_core.rules.ingress.haproxy.response_times import BOUNDS_MS, ResponseTimes
+from argosy_core.rules.ingress.proxy import HOLD_S, Done, RouteCounts, Server, Statistics, Traffic, Wanted
 from kernel.sim import World
 
 from ..ingress.edge import SimProxy

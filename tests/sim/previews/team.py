@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from fleet.apps.clones.records import CLONES, ClonePhase, CloneRecord
-from fleet.records import key_of
+from argosy.control.access import FromToken
+from argosy_core.rules.apps.clones.records import CLONES, ClonePhase, CloneRecord
+from argosy_core.rules.records import key_of
 
 from ..journeys.project import ROWS, SERVER, image_of
 from ..journeys.site import Site

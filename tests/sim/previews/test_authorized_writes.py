@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator import control
+from argosy.control import control
 from kernel.errors import ArgosyError
 
 from ..security.test_authorized_writes import refuse

@@ -6,8 +6,8 @@ from http import HTTPStatus
 
 import pytest
 
-from fleet.apps.clones.records import CLONES
-from fleet.records import key_of
+from argosy_core.rules.apps.clones.records import CLONES
+from argosy_core.rules.records import key_of
 
 from ..journeys.project import CRASHES, ROWS, SERVER, image_of
 from ..journeys.visitors import Visitor, password_hash

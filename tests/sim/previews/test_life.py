@@ -8,13 +8,13 @@ from http import HTTPStatus
 import pytest
 from msgspec.structs import replace
 
-from actors.operator.commands.clones import _preview_plans
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.apps.clones.records import CLONES, OF_SOURCE_MAX, ClonePhase
-from fleet.ingress.certificates import ORDERS, OrderRecord
-from fleet.ingress.records import CONFIG, IngressConfig
-from fleet.records import key_of
+from argosy.control.handlers.clones import preview_plans
+from argosy_core.rules.apps.clones.records import CLONES, OF_SOURCE_MAX, ClonePhase
+from argosy_core.rules.ingress.certificates.records import ORDERS, OrderRecord
+from argosy_core.rules.ingress.records import CONFIG, IngressConfig
+from argosy_core.rules.records import key_of
+from argosy_core.store import commands
 
 from ..journeys.project import CRASHES, ROWS, image_of
 from ..journeys.site import DAY_S
@@ -145,7 +145,7 @@ def test_without_a_wildcard_previews_order_only_so_many_certificates(team: Team)
         not in team.ask("app.open-preview", name="shop", preview="a")["record"]["preview"]["routes"]["web"][0]
     )
     order = OrderRecord(acme, "", began_at=team.site.clock.time(), refused_at=(team.site.clock.time(),))
-    for number in range(_preview_plans.ORDERS_MAX):
+    for number in range(preview_plans.ORDERS_MAX):
         put(team, key_of(ORDERS, f"old-{number}.previews.example"), order.dump())
     assert "the cluster signs this one itself" in team.preview()
     assert all("tls=internal" in text for text in team.record().preview.texts)

@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from cli.output import show
+from argosy.cli.output import show
 
 from .team import PREVIEW, Team
 

@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
-from fleet.workloads import Activity, Event, HealthChanged, Started
-from runners.sim.processes import SimHandle
+from argosy_core.rules.workloads import Activity, Event, HealthChanged, Started
 
 from ..journeys.project import CHECK
+from ..ports.processes import SimHandle
 from .team import HOST, PREVIEW, Team
 
 ROUTED = {"healthcheck": CHECK, "x-argosy": {"route": "shop.test"}}

@@ -13,8 +13,8 @@ import pytest
 import yaml
 from click.testing import Result
 
-from cli.output import show
-from fleet.apps.remembered import REMEMBERED
+from argosy.cli.output import show
+from argosy_core.rules.apps.remembered import REMEMBERED
 
 from ..journeys.project import ROWS, SERVER, image_of
 from .team import PREVIEW, Team
@@ -34,7 +34,7 @@ class Person:
     def sit_down(self, has_keyboard: bool = True) -> None:
         self._patch.setattr(show, "is_for_person", lambda: True)
         stdin = SimpleNamespace(isatty=lambda: has_keyboard)
-        self._patch.setattr("cli.apps._own_project.sys", SimpleNamespace(stdin=stdin))
+        self._patch.setattr("argosy.cli.apps.own_project.sys", SimpleNamespace(stdin=stdin))
 
     def run(self, folder: str, line: str, status: int = 0, answer: str = "") -> Result:
         done = self.team.site.run("app", *line.split(), cwd=self.team.folder / folder, stdin=f"{answer}\n".encode())
@@ -146,7 +146,7 @@ def test_a_terminal_asks_before_it_takes_over_and_the_cluster_refuses_by_itself(
     person.run("blog", "deploy .")
     write_forum(person, "forum", name="forum")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cli.apps.consent.Consent.settle", lambda *_: None)
+        patch.setattr("argosy.cli.apps.deploying.consent.Consent.settle", lambda *_: None)
         assert "nothing was changed" in person.run("forum", "deploy . --name blog", FAILED).stderr
         assert "nothing was changed" in person.run("forum", "deploy . --name blog --rehearse", FAILED).stderr
     person.sit_down()
@@ -201,7 +201,7 @@ def test_mere_origins_never_displace_remembered_routes(person: Person, monkeypat
     def remembered() -> set[bytes]:
         return {key.removeprefix(REMEMBERED) for key in person.team.live if key.startswith(REMEMBERED)}
 
-    monkeypatch.setattr("actors.operator.commands.app.apps.REMEMBERED_MAX", 2)
+    monkeypatch.setattr("argosy.control.handlers.app.apps.REMEMBERED_MAX", 2)
     person.write("site")
     steps = [("a", True, {b"a"}), ("b", False, {b"a", b"b"}), ("c", True, {b"a", b"c"}), ("d", False, {b"a", b"c"})]
     for name, has_route, expected in steps:

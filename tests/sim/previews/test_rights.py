@@ -6,9 +6,9 @@ from http import HTTPStatus
 
 import pytest
 
-from actors.operator.access import Forbidden
-from actors.operator.table import COMMANDS
-from fleet.unitfile.dialect import unmarked
+from argosy.control.access import Forbidden
+from argosy.control.table import COMMANDS
+from argosy_core.rules.unitfile.dialect import unmarked
 from kernel.errors import ArgosyError
 
 from ..journeys.project import ROWS, SERVER, image_of

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from fleet.apps.clones import room
-from fleet.figures.board import Board
-from fleet.figures.values import MachineFigures, UnitFigures
-from fleet.storage.ledger import Ledger
-from kernel.ports import Space
-from runners.sim.volumes import SimVolumes
+from argosy_core.rules.apps.clones import room
+from argosy_core.rules.figures.board import Board
+from argosy_core.rules.figures.values import MachineFigures, UnitFigures
+from argosy_core.rules.storage.ledger import Ledger
+from kernel.ports.protocols import Space
 
 from ..journeys.site import Setting, open_site
+from ..ports.volumes import SimVolumes
 from .team import Team
 
 GIB = 1 << 30

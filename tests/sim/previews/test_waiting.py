@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator.access import FromUser
 from actors.operator.command import Command
-from actors.operator.commands.clones.copying import Copy
+from argosy.control.access import FromUser
+from argosy.control.handlers.clones.copying import Copy
 from kernel.errors import Exit
 
 from ..journeys.project import CRASHES, image_of

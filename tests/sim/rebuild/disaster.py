@@ -15,27 +15,27 @@ import pytest
 from click.testing import Result
 from msgspec.structs import replace
 
-from actors.host_actors import Environment
-from actors.operator.commands.backup import volume_backups
-from actors.operator.verbs import app_backup
-from cli.apps.backups.clone import supply_clone
-from cli.apps.backups.cluster import back_up_cluster
-from cli.apps.backups.restore import restore
-from cli.apps.backups.session import PatientSession
-from fleet.backups import catalog
-from fleet.backups.manifest import FORMAT, Inventory, Manifest
-from fleet.backups.tasks import BackupTask
-from kernel.backups import Repository, Snapshot
+from actors.operator.verbs.backups import app_backup
+from argosy.cli.apps.backups.clone import supply_clone
+from argosy.cli.apps.backups.cluster import back_up_cluster
+from argosy.cli.apps.backups.restore import restore
+from argosy.cli.apps.backups.session import PatientSession
+from argosy.control.handlers.backup import volume_backups
+from argosy.drivers.backup.repository import CLUSTER_VARIABLE
+from argosy.host.host_actors import Environment
+from argosy_core.rules.backups import catalog
+from argosy_core.rules.backups.manifest import FORMAT, Inventory, Manifest
+from argosy_core.rules.backups.tasks import BackupTask
 from kernel.errors import Failed
-from kernel.ports import VolumeError
+from kernel.ports.backups import Repository, Snapshot
+from kernel.ports.protocols import VolumeError
 from kernel.sim import Faults, World
-from runners.backup.repository import CLUSTER_VARIABLE
-from runners.sim.volumes import SimVolumes
 
 from .. import fleet as simulated
 from ..acme import add_issuers
 from ..files.site import stored, until
 from ..notify.senders import add_senders
+from ..ports.volumes import SimVolumes
 from ..shell import Shell, in_front_of
 from ..steering.cloud import Rented
 from ..storage.servers import SimCeph
@@ -93,15 +93,15 @@ class Site(Rented):
         self.shell, patch, backups = shell, self._patch, self.backups
         shell.relay = self._relay
         patch.setenv(CLUSTER_VARIABLE, self.name)
-        patch.setattr("cli.apps.backups.session.POLL_S", 0)
-        patch.setattr("cli.apps.backups.cluster.time", type("Clock", (), {"time": staticmethod(self.wall)}))
-        patch.setattr("runners.backup.upkeep.after_backup", lambda *_: None)
-        patch.setattr("runners.restic.process.Restic.remove_dead_locks", lambda _: None)
-        patch.setattr("runners.backup.repository.snapshots", lambda: [snapshot for snapshot, _ in backups.saved])
-        patch.setattr("runners.backup.repository.save_dump", self._save_dump)
-        patch.setattr("runners.backup.repository.time_option", lambda moment: f"--time={moment}")
+        patch.setattr("argosy.cli.apps.backups.session.POLL_S", 0)
+        patch.setattr("argosy.cli.apps.backups.cluster.time", type("Clock", (), {"time": staticmethod(self.wall)}))
+        patch.setattr("argosy.drivers.backup.upkeep.after_backup", lambda *_: None)
+        patch.setattr("argosy.drivers.restic.process.Restic.remove_dead_locks", lambda _: None)
+        patch.setattr("argosy.drivers.backup.repository.snapshots", lambda: [snapshot for snapshot, _ in backups.saved])
+        patch.setattr("argosy.drivers.backup.repository.save_dump", self._save_dump)
+        patch.setattr("argosy.drivers.backup.repository.time_option", lambda moment: f"--time={moment}")
         patch.setattr(
-            "runners.backup.repository.opened_dump", lambda id: nullcontext(io.BytesIO(backups.content(id)).read)
+            "argosy.drivers.backup.repository.opened_dump", lambda id: nullcontext(io.BytesIO(backups.content(id)).read)
         )
         patch.setattr(volume_backups, "_with_backups", self._with_dumps)
         for method in ("snapshots", "_backup"):

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pytest
 from msgspec.structs import replace
 
-from fleet.cluster.keyring import Keyring
-from fleet.rebuild.catalog import CLUSTER_STATE
-from fleet.workloads import Ended
+from argosy_core.rules.cluster.keyring import Keyring
+from argosy_core.rules.rebuild.catalog import CLUSTER_STATE
+from argosy_core.rules.workloads import Ended
 
 from ..files.site import act_as, until
 from .disaster import CLUSTER_UNIT, PASSWORD, REPOSITORY, Backups, Site, open_site
@@ -39,7 +39,7 @@ def test_the_doctor_names_a_missing_schedule_an_unsaved_key_and_a_failure(site, 
     assert "does not open later" in site.shell.run("secret", "rotate").output
     assert "rotated" in site.problems()["recovery-key"]["reason"]
 
-    monkeypatch.setattr("runners.sim.processes.Ended", lambda step: Ended(step, code=1))
+    monkeypatch.setattr("tests.sim.ports.processes.Ended", lambda step: Ended(step, code=1))
     site.ask("unit.start", units=[CLUSTER_UNIT], no_block=True)
     site.ask("notify.add", url="json://127.0.0.1/hook")
     until(site.shell, lambda: site.hooks["json://127.0.0.1/hook"].messages, 120)

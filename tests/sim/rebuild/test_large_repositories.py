@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from actors import volume_worker
-from actors.operator.table import COMMANDS
-from cli.session import _LISTING_VERBS
-from fleet.backups import listing_pages
-from runners.sim.volumes import SimVolumes
+from argosy.cli.session import _LISTING_VERBS
+from argosy.control.table import COMMANDS
+from argosy_core.rules.backups import listing_pages
 
+from ..ports.volumes import SimVolumes
 from .disaster import open_site
 from .test_surprises import CONFIRM, _applications, _production, backups
 

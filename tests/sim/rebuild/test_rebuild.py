@@ -12,23 +12,23 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from actors.operator.hold import HELD_VERBS
 from actors.replica.messages import Propose
-from brain import auth, commands
-from fleet.apps.records import Contents
-from fleet.backups import catalog
-from fleet.backups.manifest import Manifest
-from fleet.backups.volume_backups import READ_ONLY
-from fleet.cluster.keyring import Keyring
-from fleet.figures.board import Board
-from fleet.figures.values import Disk
-from fleet.ingress.certificates import AUTHORITY
-from fleet.ingress.floating import INGRESS_UNITS
-from fleet.rebuild import capacity
-from fleet.records import SECRETS, UNITS, name_in
-from fleet.storage.cluster import CLUSTER, StorageCluster
-from fleet.storage.daemons import STORAGE_UNITS
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from argosy.control.hold import HELD_VERBS
+from argosy_core.rules.apps.records import Contents
+from argosy_core.rules.backups import catalog
+from argosy_core.rules.backups.manifest import Manifest
+from argosy_core.rules.backups.volume_backups import READ_ONLY
+from argosy_core.rules.cluster.keyring import Keyring
+from argosy_core.rules.figures.board import Board
+from argosy_core.rules.figures.values import Disk
+from argosy_core.rules.ingress.certificates.records import AUTHORITY
+from argosy_core.rules.ingress.floating import INGRESS_UNITS
+from argosy_core.rules.rebuild import capacity
+from argosy_core.rules.records import SECRETS, UNITS, name_in
+from argosy_core.rules.storage.cluster import CLUSTER, StorageCluster
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume
+from argosy_core.store import auth, commands
 from kernel.errors import BadRequest, Failed
 
 from ..files.site import until
@@ -300,7 +300,7 @@ def test_records_of_the_old_machines_cannot_be_copied(small, production):
 
 
 def test_too_little_space_is_found_before_anything_changes(small, monkeypatch):
-    monkeypatch.setattr("cli.rebuild.lost_cluster.SavedApplication.volume_sizes", lambda _: {"data": 200 << 30})
+    monkeypatch.setattr("argosy.cli.rebuild.lost_cluster.SavedApplication.volume_sizes", lambda _: {"data": 200 << 30})
     disk = Disk("/", ("data", "engine"), 200 << 30, 100 << 30, 0.5)
     monkeypatch.setattr(Board, "machine", lambda *_: SimpleNamespace(disks=(disk,)))
     before = small.records()

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from fleet.backups import catalog
-from fleet.figures.board import Board
-from fleet.figures.values import Disk
-from fleet.storage.volumes import REPLICATED
+from argosy_core.rules.backups import catalog
+from argosy_core.rules.figures.board import Board
+from argosy_core.rules.figures.values import Disk
+from argosy_core.rules.storage.volumes import REPLICATED
 
 from .disaster import PASSWORD, Backups, Site, open_site
 
@@ -179,7 +179,7 @@ def test_a_repeated_rebuild_waits_for_its_storage_and_keeps_a_large_local_volume
         _deploy(old, "blog")
         _back_up(old, "blog")
     sizes = {"shop": {"shop.data": 60 << 30}, "blog": {"blog.data": 1 << 30}}
-    monkeypatch.setattr("cli.rebuild.lost_cluster.SavedApplication.volume_sizes", lambda app: sizes[app.name])
+    monkeypatch.setattr("argosy.cli.rebuild.lost_cluster.SavedApplication.volume_sizes", lambda app: sizes[app.name])
     disk = Disk("/", ("data", "engine"), 200 << 30, 100 << 30, 0.5)
     with open_site("new", backups, size=3) as new, monkeypatch.context() as patch:
         real = Board.machine

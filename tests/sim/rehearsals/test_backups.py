@@ -1,4 +1,4 @@
-"""Drills, and backups as the way back of an update.  ``bench/rehearsals.py`` has them with a real repository."""
+"""Drills, and backups as the way back of an update.  ``bench/operations/rehearsals.py`` has them with a real repository."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ import json
 import pytest
 from msgspec.structs import replace
 
-from actors.operator.table import COMMANDS
-from actors.operator.verbs.app_backup import Task
-from fleet.apps.rehearsals.updates import FRESH_S
-from fleet.backups.catalog import AppBackup
-from fleet.images.manifest import digest_of
-from kernel.backups import Snapshot
+from actors.operator.verbs.backups.app_backup import Task
+from argosy.control.table import COMMANDS
+from argosy_core.rules.apps.rehearsals.updates import FRESH_S
+from argosy_core.rules.backups.catalog import AppBackup
+from argosy_core.rules.images.manifest import digest_of
+from kernel.ports.backups import Snapshot
 
 from ..shell import SERVICE
 from .theatre import TEST, URL, WEB, container, theatre

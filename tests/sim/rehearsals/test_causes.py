@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fleet.deploy import health
-from runners.sim.processes import SimContainers
+from argosy_core.rules.deploy import health
 
+from ..ports.processes import SimContainers
 from .theatre import TEST, theatre
 
 __all__ = ["theatre"]
@@ -16,7 +16,7 @@ def test_a_pull_that_times_out_rejects_no_image(theatre, monkeypatch):
             fetch(port, unit, source, done)
 
     fetch = SimContainers.fetch
-    monkeypatch.setattr("fleet.apps._release_preparation.FETCH_S", 10.0)
+    monkeypatch.setattr("argosy_core.rules.apps.releases.preparation.FETCH_S", 10.0)
     monkeypatch.setattr(SimContainers, "fetch", fetch_only_the_old_image)
     theatre.publish("2")
     assert "no suitable machine had its image" in theatre.app("update", *TEST, status=1)

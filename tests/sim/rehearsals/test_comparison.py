@@ -7,12 +7,12 @@ import json
 import msgspec
 import pytest
 
-from fleet.apps.rehearsals.comparison import publisher_of
-from fleet.sessions import Observation
+from argosy_core.rules.apps.rehearsals.comparison import publisher_of
+from argosy_core.rules.sessions import Observation
 from kernel.errors import Missing
-from runners.sim.processes import SimHandle, SimSession
 
 from ..apps.shop import exit_with
+from ..ports.processes import SimHandle, SimSession
 from .theatre import TEST, WEB, container, theatre
 
 __all__ = ["theatre"]

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from fleet.workloads import HealthChanged
+from argosy_core.rules.workloads import HealthChanged
 from kernel.errors import ArgosyError
 
 from ..apps.shop import exit_with

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fleet.images.manifest import digest_of
+from argosy_core.rules.images.manifest import digest_of
 
 from .theatre import TEST, WEB, container, theatre
 

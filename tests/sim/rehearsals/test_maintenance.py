@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fleet.apps.records import APPS, AppRecord
-from fleet.apps.rehearsals.records import REHEARSALS, Rehearsals
+from argosy_core.rules.apps.records import APPS, AppRecord
+from argosy_core.rules.apps.rehearsals.records import REHEARSALS, Rehearsals
 
 from .theatre import JOB, TEST, URL, container, theatre
 

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from fleet.workloads import Ended
+from argosy_core.rules.workloads import Ended
 
 from ..apps import shop
 from .theatre import TEST, container, theatre

@@ -7,8 +7,8 @@ import shlex
 
 import pytest
 
-from actors.operator.call import Call
-from kernel.backups import Snapshot
+from argosy.control.call import Call
+from kernel.ports.backups import Snapshot
 
 from .theatre import JOB, container, theatre
 
@@ -79,7 +79,7 @@ def test_a_clone_is_listed_while_it_is_copied(with_data, monkeypatch):
         await copy._call.actor.sleep(600)
 
     theatre = with_data
-    monkeypatch.setattr("actors.operator.commands.clones.copying.Copy._from_source", endless)
+    monkeypatch.setattr("argosy.control.handlers.clones.copying.Copy._from_source", endless)
     theatre.app("clone", "trial", "--no-block")
     row = listed(theatre)["clone"]
     assert (row["subject"], row["application"], row["volumes"]) == ("trial", "shop", ["shop.data"])

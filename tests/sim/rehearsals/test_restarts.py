@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 
-from actors.operator.table import COMMANDS
 from actors.replica.messages import NO_LEADER, ReplicaError
+from argosy.control.table import COMMANDS
 
 from .theatre import container, open_theatre, theatre
 

@@ -6,13 +6,13 @@ import pytest
 
 from actors.replica.messages import Propose
 from actors.storage.upkeep import VolumeUpkeep
-from brain import commands
-from fleet.apps.rehearsals.records import REHEARSALS
-from fleet.images import names
-from fleet.images.manifest import digest_of
-from fleet.images.port import LocalImage
-from fleet.records import SECRETS, key_of
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
+from argosy_core.rules.apps.rehearsals.records import REHEARSALS
+from argosy_core.rules.images import names
+from argosy_core.rules.images.manifest import digest_of
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
+from argosy_core.store import commands
 
 from ..files.site import stored
 from .theatre import DB, TEST, URL, WEB, container, theatre

@@ -10,18 +10,18 @@ from typing import Any
 
 import pytest
 
-from fleet.apps.clones.records import CLONES
-from fleet.apps.rehearsals.records import CANDIDATES
-from fleet.container.arguments import ContainerRun
-from fleet.images.manifest import digest_of
-from fleet.images.port import LocalImage
+from argosy_core.rules.apps.clones.records import CLONES
+from argosy_core.rules.apps.rehearsals.records import CANDIDATES
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.images.manifest import digest_of
+from argosy_core.rules.images.port import LocalImage
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle, SimSession
 
 from ..apps.shop import exit_with
 from ..fleet import Fleet
 from ..images.yard import Yard
 from ..notify.senders import add_senders
+from ..ports.processes import SimHandle, SimSession
 from ..shell import _connected
 
 WEB, DB, URL = "r.test/web:1", "r.test/postgres:latest", "json://127.0.0.1/hook"

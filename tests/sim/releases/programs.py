@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from fleet.workloads import Activity, Exchange, LogLine
-from runners.sim.processes import SimHandle
+from argosy_core.rules.workloads import Activity, Exchange, LogLine
 
 from ..operations import programs
 from ..operations.project import NEW, OLD
 from ..operations.sites import DATABASE, ROWS
+from ..ports.processes import SimHandle
 from .database import Connection, Database
 from .projects import Afterwards, Holder, Manner, Meanwhile, Migrator, OldVersion, Port, Project, Worker
 

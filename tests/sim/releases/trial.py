@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from fleet.compose.text import UnitText
+from argosy_core.rules.compose.text import UnitText
 from kernel.sim import Faults, World
 
 from ..journeys.site import Setting

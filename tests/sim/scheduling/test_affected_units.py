@@ -12,7 +12,7 @@ from actors.leader.scheduling.leaving import drop_unwanted
 from actors.leader.scheduling.losses import Losses
 from actors.leader.scheduling.view import View, spec_of
 from actors.operator.command import Command
-from fleet.scheduling.dependency_index import DependencyIndex
+from argosy_core.rules.scheduling.ordering.dependency_index import DependencyIndex
 from kernel.sim import Faults, World
 
 from ..seeds import few_of

@@ -8,8 +8,8 @@ import pytest
 
 from actors.local.lease import KEEP_ALIVE_S, LEASE_S
 from actors.replica.messages import TransferLeadership
-from fleet.records import ALIVE, key_of
-from fleet.scheduling.cold_start import RETURN_S
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.rules.scheduling.cold_start import RETURN_S
 from kernel.sim import Faults, World
 
 from ..seeds import few_of

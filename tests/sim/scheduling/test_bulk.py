@@ -11,13 +11,13 @@ from actors.leader.scheduling import scheduler
 from actors.local.states import CLAIM_PAUSE_S_MAX, UnitStates
 from actors.local.store import StoreAccess
 from actors.machine import Machine
-from actors.operator.commands.unit import listings
 from actors.replica.expiry import REVOKE_KEYS
 from actors.replica.messages import Propose, TransferLeadership
 from actors.store_client import StoreClient
-from brain.locks import SEMAPHORES
-from brain.store import Item, prefix_end
-from fleet.records import PLACES
+from argosy.control.handlers.unit import listings
+from argosy_core.rules.records import PLACES
+from argosy_core.store.locks import SEMAPHORES
+from argosy_core.store.store import Item, prefix_end
 from kernel.sim import Faults, World
 
 from ..stage import Stage
@@ -165,7 +165,7 @@ def test_the_scheduler_waits_a_limited_time_for_lagging_machines(monkeypatch: py
 
 @pytest.mark.parametrize("lost", ["a1", "a2"])
 def test_a_large_fleet_waits_longer_for_claims_until_a_machine_is_lost(monkeypatch, lost) -> None:
-    monkeypatch.setattr("fleet.cluster.leases.LARGE_FLEET", 1)
+    monkeypatch.setattr("argosy_core.rules.cluster.leases.LARGE_FLEET", 1)
     monkeypatch.setattr(scheduler, "UNCONFIRMED_MAX", 1)
     with World(1, Faults()) as world:
         stage = Stage(world, 1, agents=2)
@@ -240,7 +240,7 @@ def test_long_listings_take_many_turns_and_show_the_same(monkeypatch: pytest.Mon
         at_once, steps, rows_of = listed(), [], listings.rows_of
         monkeypatch.setattr("actors.pace.TURN_ROWS", 3)
         monkeypatch.setattr("actors.replica.window.PAGE_KEYS", 4)
-        monkeypatch.setattr("actors.operator.control.TURN_ROWS", 5)
+        monkeypatch.setattr("argosy.control.control.TURN_ROWS", 5)
         monkeypatch.setattr(listings, "rows_of", lambda *given: steps.append(world.steps) or rows_of(*given))
         assert listed() == at_once
         assert list(map(len, at_once)) == [12, 13, 13]

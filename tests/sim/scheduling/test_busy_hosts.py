@@ -10,10 +10,10 @@ import pytest
 
 from actors.local.lease import KILL_SHARE, LEASE_S, RESTART_S, MachineLease
 from actors.replica.messages import Status
-from actors.stand_in import frames
-from actors.stand_in.stand_in import HUNG_S, StandIn
-from brain.raft import Kind, Message
-from fleet.records import ALIVE, key_of
+from argosy.host.stand_in import frames
+from argosy.host.stand_in.stand_in import HUNG_S, StandIn
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.store.raft import Kind, Message
 from kernel.sim import Faults, World
 from transport.router import agent_sender
 

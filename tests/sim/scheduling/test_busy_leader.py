@@ -8,8 +8,8 @@ import pytest
 
 from actors.local.lease import LEASE_S
 from actors.replica.messages import KeepAlive, Propose
-from brain import commands
-from fleet.records import ALIVE, key_of
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..disk import HeldWrites

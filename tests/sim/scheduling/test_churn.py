@@ -1,4 +1,4 @@
-"""Hosts never collect old cycles (``runners/machine/garbage_collector.py``), so what ends must leave none."""
+"""Hosts never collect old cycles (``argosy/drivers/machine/garbage_collector.py``), so what ends must leave none."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.replica.messages import Propose, TransferLeadership
-from brain import commands
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..fleet import UNIT, Fleet

@@ -9,7 +9,7 @@ import pytest
 
 from actors.leader.leader_actor import REPEAT_S, LeaderActor, Round
 from actors.replica.messages import Propose
-from brain import commands
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..stage import Stage

@@ -11,18 +11,18 @@ from dataclasses import replace
 import pytest
 
 from actors.replica.messages import Propose, TransferLeadership
-from brain import commands
-from brain.store import prefix_end
-from fleet.cluster.geography import DISTANCES, GEOGRAPHY
-from fleet.ingress.table import NEAR_WEIGHT
-from fleet.records import MACHINES
+from argosy_core.rules.cluster.geography import DISTANCES, GEOGRAPHY
+from argosy_core.rules.ingress.table import NEAR_WEIGHT
+from argosy_core.rules.records import MACHINES
+from argosy_core.store import commands
+from argosy_core.store.store import prefix_end
 from kernel.sim import Faults, World
-from runners.sim.names import SimNames
 
 from ..journeys.pool.layouts import servers_in
 from ..journeys.pool.model import Pool
 from ..journeys.pool.site import PoolSite
 from ..journeys.project import DATABASE, ROWS, SERVER
+from ..ports.names import SimNames
 
 IMAGE = "r.test/app:1"
 WEB = {**SERVER, "image": IMAGE}
@@ -90,7 +90,7 @@ def replicas(application: str, count: int = 3, **extension: object) -> dict:
 
 @pytest.fixture
 def start(tmp_path, monkeypatch) -> Iterator:
-    monkeypatch.setattr("actors.operator.commands.machine.following.SETTLED_S", SETTLED_S)
+    monkeypatch.setattr("argosy.control.handlers.machine.following.SETTLED_S", SETTLED_S)
     monkeypatch.setattr("actors.leader.volumes.data_followers.SEARCH_S", 2.0)
     monkeypatch.setattr("actors.leader.volumes.data_followers.DataFollowers.gather_s", 2.0)
     with ExitStack() as stack:

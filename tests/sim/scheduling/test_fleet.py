@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from actors.leader.scheduling import _view_keeper
+from actors.leader.scheduling import view_keeper
 from actors.local import lease
 from actors.replica.messages import Query
 from actors.unit.messages import Report
-from fleet.records import STATES
+from argosy_core.rules.records import STATES
 from kernel.sim import Faults, World
 
 from ...compiled import needs_interpreter
@@ -66,18 +66,18 @@ def _long_fence(patch: pytest.MonkeyPatch) -> None:
 
 
 def _ignore_holders(patch: pytest.MonkeyPatch) -> None:
-    original = _view_keeper.View
+    original = view_keeper.View
 
     class Nobody(dict[str, set[str]]):
         def get(self, *_: Any) -> Any:
             return set()
 
-    def blind(*arguments: Any) -> _view_keeper.View:
+    def blind(*arguments: Any) -> view_keeper.View:
         view = original(*arguments)
         view.places.holders = Nobody()
         return view
 
-    patch.setattr(_view_keeper, "View", blind)
+    patch.setattr(view_keeper, "View", blind)
 
 
 @pytest.mark.parametrize(

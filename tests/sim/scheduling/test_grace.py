@@ -9,12 +9,12 @@ import pytest
 from actors.leader.scheduling.losses import BRAKE_WINDOW_S
 from actors.operator.command import Command
 from actors.replica.grace import Grace
-from fleet.cluster.grace import PAST_STALLS, STUCK_S
-from fleet.cluster.leases import LEASE_S
-from fleet.cluster.stalls import STALL_S_MAX
-from fleet.records import ALIVE, key_of
-from fleet.scheduling.movable_volumes import LOSS_S
-from fleet.storage.doubts import DOUBTS, TESTIMONIES
+from argosy_core.rules.cluster.grace import PAST_STALLS, STUCK_S
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.cluster.stalls import STALL_S_MAX
+from argosy_core.rules.records import ALIVE, key_of
+from argosy_core.rules.scheduling.movable_volumes import LOSS_S
+from argosy_core.rules.storage.doubts import DOUBTS, TESTIMONIES
 from kernel.sim import Faults
 
 from .. import half_dead
@@ -137,7 +137,7 @@ def test_a_volume_of_an_image_is_not_given_up_sooner_for_a_shorter_grace_period(
 
 
 def test_nor_is_one_that_has_no_name(site: HalfDeadSite, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runners.sim.volumes.SimVolumes.have_data", lambda *_: False)  # It is empty.
+    monkeypatch.setattr("tests.sim.ports.volumes.SimVolumes.have_data", lambda *_: False)  # It is empty.
     site.fleet.do("cluster.stall-grace", grace_s=0)
     home = deploy_with_unnamed_volume(site, "/data")
     site.machine(home).pause(1000)

@@ -9,14 +9,14 @@ import pytest
 from actors.machine import ShutDown
 from actors.storage.mounter import LOOK_S
 from actors.storage.reach import SILENT_S
-from fleet.scheduling.impairments import ENGINE_S
-from fleet.storage.doubts import DOUBTS, TESTIMONIES
-from fleet.storage.status import STATUS, Health, StorageStatus
-from kernel.replicated import Stored
+from argosy_core.rules.scheduling.impairments import ENGINE_S
+from argosy_core.rules.storage.doubts import DOUBTS, TESTIMONIES
+from argosy_core.rules.storage.status import STATUS, Health, StorageStatus
+from kernel.ports.replicated import Stored
 from kernel.sim import Faults
-from runners.sim.replicated import SimReplicated, _ProbeTimeout
 
 from ..half_dead import CONTAINER, DB, SOLO, STATED_S, WEB, HalfDeadSite, HalfDeadWorld
+from ..ports.replicated import SimReplicated, _ProbeTimeout
 from .test_grace import deploy_with_unnamed_volume, has_moved
 
 SHARED = CONTAINER.format(container="Volume=files:/files", more="VolumeStorage=files shared")

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from actors.operator import fleet_view
 from actors.operator.command import Command
+from argosy.control import fleet_view
 from kernel.sim import Faults, World
 
 from ..seeds import few_of

@@ -10,10 +10,10 @@ import pytest
 
 from actors.machine import LEASE_S
 from actors.operator.command import Command
-from actors.operator.fleet_mirror import MIRRORS_WAIT_S
 from actors.replica.messages import Propose
 from actors.store_client import to_json
-from fleet.records import UNITS
+from argosy.control.fleet_mirror import MIRRORS_WAIT_S
+from argosy_core.rules.records import UNITS
 from kernel.sim import Faults, World
 
 from ..stage import Stage

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from actors.operator.command import Command
-from fleet.scheduling import placement
+from argosy_core.rules.scheduling import placement
 from kernel.sim import Faults, World
 
 from ..seeds import few_of

@@ -9,16 +9,16 @@ from typing import Any
 import pytest
 
 from actors.operator.verbs.unit import WHY
-from fleet.container.arguments import ContainerRun
-from fleet.files.written import Written
-from fleet.records.machines import Devices
-from fleet.workloads import HealthChanged
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.files.written import Written
+from argosy_core.rules.records.machines import Devices
+from argosy_core.rules.workloads import HealthChanged
 from kernel.sim import Faults, World
-from runners.sim.processes import SimContainers, SimHandle
 
 from ..apps.shop import exit_with
 from ..apps.test_depends_on import CHECKED, HEALTHY, Composed
 from ..folders import SimFolders
+from ..ports.processes import SimContainers, SimHandle
 from ..retiring import operating, retire
 from ..shell import Shell
 from ..updates.estate import Estate

@@ -6,11 +6,11 @@ from collections import Counter
 import pytest
 
 from actors.images import stored
+from argosy_core.store.sets import INFLATED_MAX
 from bench.cores.timeline import Timeline
+from bench.fleets.hollow_apps import Size
 from bench.held.records import Generator
 from bench.held.voter import Voter
-from bench.hollow_apps import Size
-from brain.sets import INFLATED_MAX
 
 #: The states of each machine are deflated together, and the store cannot keep all of these sets inflated.
 SIZE = Size(machines=INFLATED_MAX + 22, containers=3_000, applications=20)

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from actors.leader.scheduling import _view_keeper, scheduler
+from actors.leader.scheduling import scheduler, view_keeper
 from actors.leader.scheduling.view import View, spec_of
 from actors.leader.updates.scheduler import Scheduler
-from fleet.records import STATES
+from argosy_core.rules.records import STATES
 from kernel.actor import Actor
 from kernel.sim import Faults, World
 
@@ -129,7 +129,7 @@ def test_the_snapshot_is_exact_under_operator_commands(compared: Compared) -> No
 
 def test_a_snapshot_that_is_read_in_slices_is_the_same(compared: Compared, monkeypatch: pytest.MonkeyPatch) -> None:
     """As a voter of a large fleet reads it after its start, while the store changes."""
-    monkeypatch.setattr(_view_keeper, "READ_KEYS_MAX", 1)
+    monkeypatch.setattr(view_keeper, "READ_KEYS_MAX", 1)
     monkeypatch.setattr(Scheduler, "sleep", lambda self, seconds: Actor.sleep(self, seconds or 0.02))
     original, waits = Scheduler.on_change, []
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from actors.local.lease import LEASE_S
-from fleet.scheduling.cold_start import RETURN_S
-from fleet.scheduling.site_brake import BRAKE_RELEASE
+from argosy_core.rules.scheduling.cold_start import RETURN_S
+from argosy_core.rules.scheduling.site_brake import BRAKE_RELEASE
 from kernel.sim import Faults, World
 
 from ..shell import in_front_of

@@ -9,10 +9,10 @@ import pytest
 
 from actors.replica.grace import Grace
 from actors.replica.presence import Presence
-from fleet.cluster import stalls as rules
-from fleet.cluster.leases import LEASE_S
-from fleet.cluster.stalls import STALL_S_MAX, STALLS
-from fleet.records import ALIVE, ENDPOINTS, key_of
+from argosy_core.rules.cluster import stalls as rules
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.cluster.stalls import STALL_S_MAX, STALLS
+from argosy_core.rules.records import ALIVE, ENDPOINTS, key_of
 from kernel.sim import Faults, World
 
 from .. import stalls

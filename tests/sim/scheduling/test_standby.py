@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from actors.leader.leader_actor import WRITE_S, LeaderActor
-from actors.leader.scheduling import _phases, scheduler
+from actors.leader.scheduling import phases, scheduler
 from actors.leader.updates.scheduler import Scheduler
 from actors.replica import window
 from actors.replica.messages import TransferLeadership
 from actors.replica.window import Window
-from fleet.records import DONE, MOVES, PLACES, PlaceRecord, key_of
+from argosy_core.rules.records import DONE, MOVES, PLACES, PlaceRecord, key_of
 from kernel.sim import Faults, World
 
 from ..fleet import FleetMachine
@@ -91,7 +91,7 @@ def test_a_new_leader_soon_notes_the_end_of_a_job_that_the_old_one_has_missed(
     stage, _ = large
     stage.put(work="Type=oneshot")
     with monkeypatch.context() as patch:
-        patch.setattr(_phases, "finish_jobs", lambda turn: None)
+        patch.setattr(phases, "finish_jobs", lambda turn: None)
         stage.do("unit.start", "work")
         stage.world.run(0.5)
         leader = hand_over(stage)

@@ -9,9 +9,9 @@ import pytest
 
 from actors.local import lease
 from actors.local.lease import LEASE_S, MachineLease
-from fleet.apps import release
-from fleet.apps.records import Stage as PartStage
-from kernel._defects import witness
+from argosy_core.rules.apps.records import Stage as PartStage
+from argosy_core.rules.apps.releases import release
+from kernel.defects import witness
 from kernel.sim import Faults, World
 
 from ..apps.shop import Shop

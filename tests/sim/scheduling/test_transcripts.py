@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fleet.records import MACHINES, MOVES, MachineRecord, load_moves, name_in
+from argosy_core.rules.records import MACHINES, MOVES, MachineRecord, load_moves, name_in
 from kernel.sim import Faults
 
 from ..half_dead import CONTAINER, DB, SOLO, WEB, HalfDeadSite, HalfDeadWorld

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from fleet.figures.port import Measurement
-from fleet.figures.values import SAMPLE_S, Disk, MachineFigures, UnitFigures
-from fleet.images.manifest import digest_of
+from argosy_core.rules.figures.port import Measurement
+from argosy_core.rules.figures.values import SAMPLE_S, Disk, MachineFigures, UnitFigures
+from argosy_core.rules.images.manifest import digest_of
 from kernel.sim import Faults, World
 
 from ... import docker_compose

@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 from contextlib import suppress
 
-from fleet.apps.clones.records import CLONES, CloneRecord
-from fleet.apps.records import APPS
-from fleet.records import UNITS, key_of
+from argosy_core.rules.apps.clones.records import CLONES, CloneRecord
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.records import UNITS, key_of
 from kernel.errors import ArgosyError
 
 from ..clones.site import container, release

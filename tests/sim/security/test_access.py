@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from actors.operator import audit
-from actors.operator.access import FromToken, FromUser, UnknownCaller
 from actors.operator.command import Command
-from actors.operator.rights import Forbidden, check, matches
-from actors.operator.table import COMMANDS
 from actors.store_client import to_json
 from actors.stored_units import StoredUnits
-from brain.store import Item
-from fleet.records import UNITS, Access, Role, StateRecord, key_of
-from fleet.unitfile import instances
-from fleet.unitfile.dialect import marked
-from fleet.workloads import LogPage
+from argosy.control import audit
+from argosy.control.access import FromToken, FromUser, UnknownCaller
+from argosy.control.rights import Forbidden, check, matches
+from argosy.control.table import COMMANDS
+from argosy_core.rules.records import UNITS, Access, Role, StateRecord, key_of
+from argosy_core.rules.unitfile import instances
+from argosy_core.rules.unitfile.dialect import marked
+from argosy_core.rules.workloads import LogPage
+from argosy_core.store.store import Item
 from kernel.errors import BadRequest
 from kernel.sim import Faults, World
 from transport.router import ClientIdentity, FromClient

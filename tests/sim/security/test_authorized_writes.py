@@ -6,14 +6,14 @@ import ast
 
 import pytest
 
-from actors.operator import control, write_rights
-from actors.operator.access import Forbidden
-from actors.operator.call import Definition, Right
-from actors.operator.table import COMMANDS
-from actors.operator.verbs.app import AppArguments
-from brain import commands
-from fleet.files import archive
-from fleet.records import UNITS, key_of
+from actors.operator.verbs.apps.app import AppArguments
+from argosy.control import control, write_rights
+from argosy.control.access import Forbidden
+from argosy.control.call import Definition, Right
+from argosy.control.table import COMMANDS
+from argosy_core.rules.files import archive
+from argosy_core.rules.records import UNITS, key_of
+from argosy_core.store import commands
 from kernel.errors import ArgosyError
 
 from ...image_archives import noise

@@ -9,18 +9,18 @@ from typing import Any
 
 import pytest
 
-from actors.operator.access import FromToken, FromUser
-from actors.operator.call import Right
 from actors.operator.command import Command
-from actors.operator.table import COMMANDS
-from fleet.container.arguments import ContainerRun
-from fleet.workloads import HealthChanged
-from gateway.page_calls import Reply
-from gateway.public_views import VERBS, PublicViews
+from argosy.control.access import FromToken, FromUser
+from argosy.control.call import Right
+from argosy.control.table import COMMANDS
+from argosy.gateway.page_calls import Reply
+from argosy.gateway.public_views import VERBS, PublicViews
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.workloads import HealthChanged
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
+from ..ports.processes import SimHandle
 from ..shell import in_front_of
 from ..updates.estate import WEB, Estate
 

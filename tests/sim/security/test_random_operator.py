@@ -10,14 +10,14 @@ from contextlib import suppress
 
 import pytest
 
-from actors.operator import route_rights
-from actors.operator.commands.deployment import _targets
-from actors.operator.commands.unit import _logs
-from fleet.apps import confinement
-from fleet.apps.records import APPS
-from fleet.records import ROLLOUTS, UNITS, RolloutRecord, UnitRecord, name_in
-from fleet.unitfile import parser
-from fleet.unitfile.dialect import unmarked
+from argosy.control import route_rights
+from argosy.control.handlers.deployment import targets
+from argosy.control.handlers.unit import logs
+from argosy_core.rules.apps import confinement
+from argosy_core.rules.apps.records import APPS
+from argosy_core.rules.records import ROLLOUTS, UNITS, RolloutRecord, UnitRecord, name_in
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.dialect import unmarked
 from kernel.errors import ArgosyError
 
 from ..apps.test_rights import CONTAINER, deploy, yard
@@ -216,14 +216,14 @@ def _logs_have_no_horizon(patch):
     async def everything(call):
         return lambda unit: 0.0
 
-    patch.setattr(_logs, "log_horizon", everything)
+    patch.setattr(logs, "log_horizon", everything)
 
 
 def _every_clone_takes_deployments(patch):
     async def never(call, clone):
         return False
 
-    patch.setattr(_targets, "_is_by_operator", never)
+    patch.setattr(targets, "_is_by_operator", never)
 
 
 @pytest.mark.parametrize(

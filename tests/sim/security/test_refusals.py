@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from actors.operator import audit, refusals
-from actors.operator.access import FromToken
 from actors.operator.command import Command
-from actors.operator.rights import Forbidden
-from fleet.records import REFUSALS, key_of
+from argosy.control import audit, refusals
+from argosy.control.access import FromToken
+from argosy.control.rights import Forbidden
+from argosy_core.rules.records import REFUSALS, key_of
 
 from ..shell import SERVICE, Shell, open_shell
 

@@ -10,8 +10,8 @@ from actors.agent.messages import AgentStream, WantedWatch
 from actors.operator.command import Command
 from actors.replica.messages import Propose, Query
 from actors.unit.messages import ReadSecrets
-from brain.store import Store, prefix_end
-from fleet.records import SECRETS, EncryptedSecret, name_in
+from argosy_core.rules.records import SECRETS, EncryptedSecret, name_in
+from argosy_core.store.store import Store, prefix_end
 from kernel.sim import Faults, SimMachine, World
 from transport.router import FromAgent
 

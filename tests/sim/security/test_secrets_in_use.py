@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator.verbs import app_backup, unit
-from cli.session import ClientSession
-from fleet.files.records import SECRET_VERSIONS
-from fleet.records import name_in
-from fleet.unitfile import needed_secrets
-from fleet.unitfile.draft import MachineSpecifiers
-from kernel.ports import VolumeError
+from actors.operator.verbs import unit
+from actors.operator.verbs.backups import app_backup
+from argosy.cli.session import ClientSession
+from argosy_core.rules.files.records import SECRET_VERSIONS
+from argosy_core.rules.records import name_in
+from argosy_core.rules.unitfile import needed_secrets
+from argosy_core.rules.unitfile.draft import MachineSpecifiers
+from kernel.ports.protocols import VolumeError
 from kernel.sim import Faults, World
-from runners.sim.volumes import SimVolumes
 
 from ..files.site import stored
 from ..files.test_secret_versions import given, pinned, shell
+from ..ports.volumes import SimVolumes
 from ..shell import in_front_of
 from ..stage import Stage
 from ..updates.test_reboots import HOOK, Site
@@ -103,8 +104,8 @@ def test_a_person_has_time_to_cancel_unless_it_is_unused(shell, database, monkey
     def press_ctrl_c(_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("cli.output.show.is_for_person", lambda: True)
-    monkeypatch.setattr("cli.output.countdown.time.sleep", press_ctrl_c)
+    monkeypatch.setattr("argosy.cli.output.show.is_for_person", lambda: True)
+    monkeypatch.setattr("argosy.cli.output.countdown.time.sleep", press_ctrl_c)
     shell.ask("secret.set", {"name": "shop.p", "value": b"x"})
     shell.ok("secret", "delete", "shop.p")
     assert shell.run("secret", "delete", "shop.pw").exit_code == 130

@@ -81,7 +81,7 @@ class Estate(Rented):
 @contextmanager
 def open_estate(folder: Path, size: int = 1) -> Iterator[Estate]:
     with World(1, Faults()) as world, pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cli.output.volume_progress.POLL_S", 0)
+        patch.setattr("argosy.cli.output.volume_progress.POLL_S", 0)
         estate = Estate(world, patch, folder, size)
         with in_front_of(estate.fleet) as estate.shell:
             yield estate

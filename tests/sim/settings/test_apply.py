@@ -6,15 +6,15 @@ import json
 
 import pytest
 
-from fleet.apps.choices import Choice, Kind
-from fleet.backups.catalog import MANIFEST, series_of
-from fleet.rebuild.catalog import CLUSTER_STATE
-from kernel.backups import Snapshot
+from argosy_core.rules.apps.choices import Choice, Kind
+from argosy_core.rules.backups.catalog import MANIFEST, series_of
+from argosy_core.rules.rebuild.catalog import CLUSTER_STATE
 from kernel.errors import ArgosyError
-from kernel.ports import VolumeError
-from runners.sim.volumes import SimVolumes
+from kernel.ports.backups import Snapshot
+from kernel.ports.protocols import VolumeError
 
 from ..apps.shop import arguments, service
+from ..ports.volumes import SimVolumes
 from ..steering.cloud import ADDRESS, TOKEN
 from .estate import ALL_RISKS, estate, open_estate
 
@@ -212,7 +212,7 @@ def test_a_new_schedule_needs_consent_if_it_would_delete_the_backups_of_an_earli
 
 
 def test_a_terminal_is_asked_about_each_risk_and_about_the_plan(estate, monkeypatch):
-    monkeypatch.setattr("cli.commands.settings._is_terminal", lambda: True)
+    monkeypatch.setattr("argosy.cli.commands.settings._is_terminal", lambda: True)
     text, before = "cluster: {history-age: 10min}", estate.export()
     assert "history-age: 1h -> 10min" in estate.apply(text, status=1, stdin="n\n")
     estate.apply(text, status=1, stdin="y\nn\n")

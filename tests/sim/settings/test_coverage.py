@@ -1,7 +1,7 @@
 """Every setting is exported, or is listed here as left out.
 
-If one of these tests fails for something new, add it to ``fleet/settings/model.py`` and to
-``actors/operator/commands/settings/``.  If it is no setting, or must not be in the file, list it here.
+If one of these tests fails for something new, add it to ``argosy_core/rules/settings/model.py`` and to
+``argosy/control/handlers/settings/``.  If it is no setting, or must not be in the file, list it here.
 """
 
 from __future__ import annotations
@@ -15,29 +15,28 @@ from pathlib import Path
 import click
 import pytest
 
-import fleet
-from actors.operator.commands import settings as steps
-from actors.operator.rights import Right
-from actors.operator.table import COMMANDS
-from cli.main import cli
-from fleet.apps.choices import Kind
-from fleet.apps.records import AppRecord
-from fleet.apps.rehearsals.records import Schedule
-from fleet.backups.policy import Policy as BackupPolicy
-from fleet.cluster.grace import GracePeriod
-from fleet.ingress.floating import Floating
-from fleet.ingress.front import Front
-from fleet.ingress.maintenance_page import MaintenancePage
-from fleet.ingress.records import IngressConfig
-from fleet.monitoring.listener import MetricsConfig
-from fleet.network.records import NetworkConfig
-from fleet.notify.records import Target
-from fleet.records import Orders
-from fleet.settings import model
-from fleet.steering.records import DnsSettings, Election
-from fleet.storage.cluster import StorageCluster
-from fleet.storage.volumes import ReplicatedVolume
-from fleet.updates.policy import Policy as UpdatePolicy
+from argosy.cli.main import cli
+from argosy.control.handlers import settings as steps
+from argosy.control.rights import Right
+from argosy.control.table import COMMANDS
+from argosy_core.rules.apps.choices import Kind
+from argosy_core.rules.apps.records import AppRecord
+from argosy_core.rules.apps.rehearsals.records import Schedule
+from argosy_core.rules.backups.policy import Policy as BackupPolicy
+from argosy_core.rules.cluster.grace import GracePeriod
+from argosy_core.rules.ingress.floating import Floating
+from argosy_core.rules.ingress.front import Front
+from argosy_core.rules.ingress.maintenance_page import MaintenancePage
+from argosy_core.rules.ingress.records import IngressConfig
+from argosy_core.rules.monitoring.listener import MetricsConfig
+from argosy_core.rules.network.records import NetworkConfig
+from argosy_core.rules.notify.records import Target
+from argosy_core.rules.records import Orders
+from argosy_core.rules.settings import model
+from argosy_core.rules.steering.records import DnsSettings, Election
+from argosy_core.rules.storage.cluster import StorageCluster
+from argosy_core.rules.storage.volumes import ReplicatedVolume
+from argosy_core.rules.updates.policy import Policy as UpdatePolicy
 
 #: What follows ``/_argosy/``, and the keys directly below ``ingress/``, ``network/``, ``notify/`` and ``storage/``.
 KEYS = {

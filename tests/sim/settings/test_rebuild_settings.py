@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import yaml
 
-from fleet.apps.choices import Choice, Kind
+from argosy_core.rules.apps.choices import Choice, Kind
 
 from ..rebuild.disaster import PASSWORD, REPOSITORY, Backups, open_site
 

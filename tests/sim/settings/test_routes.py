@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from cli.settings import applying
+from argosy.cli.settings import applying
 
 from ..apps.test_reaching import Cluster, shop
 

@@ -11,12 +11,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from actors.operator.commands.backup import takeovers
-from actors.operator.verbs import standby as verbs
+from actors.operator.verbs.backups import standby as verbs
 from actors.standby.first_writes import first_writes
-from brain.restore import refound
-from fleet.standby.takeover import Choices, Plan, Progress, Row, ordered
-from host.recovery.store import forget_machines
+from argosy.control.handlers.backup import takeovers
+from argosy.host.recovery.store import forget_machines
+from argosy_core.rules.standby.takeover import Choices, Plan, Progress, Row, ordered
+from argosy_core.store.restore import refound
 
 from ..journeys import project
 from ..journeys.backups import ADDRESS

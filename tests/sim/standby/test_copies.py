@@ -11,16 +11,16 @@ import pytest
 from actors.replica.messages import Propose
 from actors.standby import copy_keeper
 from actors.standby.messages import COPY_KEEPER, Survey
-from brain import commands
-from fleet.records import MACHINES, key_of
-from fleet.standby.readiness import COPY_REPORTS
-from fleet.standby.records import Lack, Source
-from runners.sim.volumes import SimVolumes
-from runners.sim.warm_copies import SimWarmCopies
+from argosy_core.rules.records import MACHINES, key_of
+from argosy_core.rules.standby.readiness import COPY_REPORTS
+from argosy_core.rules.standby.records import Lack, Source
+from argosy_core.store import commands
 
 from ..journeys import project
 from ..journeys.backups import ADDRESS
 from ..journeys.site import Setting, Site, open_site
+from ..ports.volumes import SimVolumes
+from ..ports.warm_copies import SimWarmCopies
 
 ROWS = "blog.rows"
 NOT_RUNNING = "the standby is not running"

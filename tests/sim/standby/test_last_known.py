@@ -93,7 +93,7 @@ def test_every_view_is_marked_until_the_first_server_returns(stage: Stage, shell
 def test_a_watch_outlasts_the_outage(stage: Stage, shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     stage.machine("m1").crash()
     stage.world.run(8)
-    monkeypatch.setattr("cli.commands.options.follow", lambda show, again: (show(), show()))
+    monkeypatch.setattr("argosy.cli.commands.options.follow", lambda show, again: (show(), show()))
     assert shell.ok("app", "status", "shop", "--watch").count("shop: unknown") == 2
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fleet.standby.takeover import Stage
+from argosy_core.rules.standby.takeover import Stage
 
 from ..journeys.project import FILES, ROWS
 from .takeover import open_servers, shop

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from actors.operator.commands.security._returns import _changes
-from brain.restore import refound
-from fleet.standby.takeover import Stage
-from fleet.volumes.returned import Found, Return
+from argosy.control.handlers.security.returns import _changes
+from argosy_core.rules.standby.takeover import Stage
+from argosy_core.rules.volumes.returned import Found, Return
+from argosy_core.store.restore import refound
 
 from ..journeys.project import ROWS
 from .takeover import database, open_servers

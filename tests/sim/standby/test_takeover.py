@@ -9,18 +9,18 @@ from pathlib import Path
 import pytest
 
 from actors.leader.volumes import volume_operations
-from actors.operator.verbs.app_backup import INVENTORY
-from fleet.ingress.records import UNIT as INGRESS
-from fleet.standby.takeover import Stage, Survivors
+from actors.operator.verbs.backups.app_backup import INVENTORY
+from argosy_core.rules.ingress.records import UNIT as INGRESS
+from argosy_core.rules.standby.takeover import Stage, Survivors
 from kernel.errors import Failed
-from kernel.ports import VolumeError
-from runners.sim.volumes import SimVolumes
+from kernel.ports.protocols import VolumeError
 
-from ..apps.test_unnamed_data import declare
+from ..apps.data.test_unnamed_data import declare
 from ..journeys import project
 from ..journeys.backups import ADDRESS
 from ..journeys.project import FILES, ROWS, SERVER
 from ..journeys.site import Site
+from ..ports.volumes import SimVolumes
 from ..steering.cloud import ADDRESS as FLOATING
 from ..steering.cloud import TOKEN, SimCloud, add_providers, address_of
 from .takeover import ON_FIRST, Servers, database, open_servers, shop

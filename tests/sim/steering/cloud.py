@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from fleet.ingress.records import UNIT
-from fleet.steering.dns import wanted_records
-from fleet.steering.ports import REQUEST_S, Assignment, Obstacle, RecordSet, Server, SteeringError
-from fleet.steering.probes import PROBE_S
+from argosy_core.rules.ingress.records import UNIT
+from argosy_core.rules.steering.dns import wanted_records
+from argosy_core.rules.steering.ports import REQUEST_S, Assignment, Obstacle, RecordSet, Server, SteeringError
+from argosy_core.rules.steering.probes import PROBE_S
 from kernel.sim import SimMachine, World
 
 from ..ingress.edge import Edge

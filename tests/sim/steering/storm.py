@@ -9,7 +9,6 @@ from __future__ import annotations
 import random
 from functools import partial
 
-from actors.host_actors import HostActors, founding_snapshot
 from actors.ingress.address_keeper import AddressKeeper
 from actors.operator.command import Command
 from actors.ports import Ports
@@ -18,12 +17,13 @@ from actors.replica.messages import KeepAlive, Propose
 from actors.replica.state import PeerSettings
 from actors.secret_keys import Decrypt
 from actors.store_client import StoreClient
-from brain import commands
-from brain.store import StoreError
-from fleet.ingress.records import CONFIG, SERVING, IngressConfig
-from fleet.records import MACHINES, SECRETS, MachineRecord, key_of
-from fleet.steering.records import ELECTION, HOLDER, TOKEN_SECRET, Election, Holder, Provider
-from fleet.version import VERSION
+from argosy.host.host_actors import HostActors, founding_snapshot
+from argosy_core.rules.ingress.records import CONFIG, SERVING, IngressConfig
+from argosy_core.rules.records import MACHINES, SECRETS, MachineRecord, key_of
+from argosy_core.rules.steering.records import ELECTION, HOLDER, TOKEN_SECRET, Election, Holder, Provider
+from argosy_core.rules.version import VERSION
+from argosy_core.store import commands
+from argosy_core.store.store import StoreError
 from kernel.actor import handles
 from kernel.sim import Faults, SimDispatcher, SimMachine, World
 from kernel.system import System

@@ -7,13 +7,13 @@ import logging
 import pytest
 
 from actors.agent import rights
-from actors.host_actors import Environment
 from actors.ingress import address_keeper
 from actors.machine import ShutDown
-from fleet.ingress.floating import FLOATING
-from fleet.records import SECRETS
-from fleet.steering.ports import Obstacle, Server, SteeringError
-from fleet.steering.records import STEERING, TOKEN_SECRET, TOUR
+from argosy.host.host_actors import Environment
+from argosy_core.rules.ingress.floating import FLOATING
+from argosy_core.rules.records import SECRETS
+from argosy_core.rules.steering.ports import Obstacle, Server, SteeringError
+from argosy_core.rules.steering.records import STEERING, TOKEN_SECRET, TOUR
 from kernel.errors import ArgosyError, BadRequest, Failed
 from kernel.sim import Faults, World
 

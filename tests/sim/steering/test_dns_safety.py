@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.steering import dns
-from fleet.steering.ports import SteeringError
-from fleet.steering.records import STEERING
+from argosy.drivers.steering.dns_records import update
+from argosy_core.rules.steering import dns
+from argosy_core.rules.steering.ports import SteeringError
+from argosy_core.rules.steering.records import STEERING
 from kernel.sim import Faults, World
-from runners.steering.dns_records import update
 
-from ...dns_providers import ORIGIN, Row, credentials, hosted
+from ...outside.dns_providers import ORIGIN, Row, credentials, hosted
 from ..shell import in_front_of
 from .cloud import Rented, SimProviders
 from .test_records import A1, M1

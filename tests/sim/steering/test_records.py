@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator.verbs.app import Site
-from cli.apps import sites
-from cli.doctor.examination import Examination
-from fleet.steering.records import STEERING
-from fleet.troubles.report import Check
+from actors.operator.verbs.apps.app import Site
+from argosy.cli.apps import sites
+from argosy.cli.doctor.examination import Examination
+from argosy_core.rules.steering.records import STEERING
+from argosy_core.rules.troubles.report import Check
 from kernel.errors import BadRequest, Failed
 from kernel.sim import Faults, World
 
@@ -80,8 +80,8 @@ def test_what_could_not_work_is_refused(pair):
 def test_status_and_the_doctor_say_whether_visitors_follow(pair, monkeypatch):
     zone = {"m1": {M1}, "a1": {A1}, M1: {M1}, A1: {A1}}
     monkeypatch.setattr(sites, "look_up", lambda names: {name: zone[name] for name in names if name in zone})
-    monkeypatch.setattr("cli.apps.visitors.is_loopback", lambda host: False)
-    monkeypatch.setattr("actors.operator.commands.traffic.ingress_visitors.peer_host", lambda record: record.name)
+    monkeypatch.setattr("argosy.cli.apps.visitors.is_loopback", lambda host: False)
+    monkeypatch.setattr("argosy.control.handlers.traffic.ingress_visitors.peer_host", lambda record: record.name)
     session = mock_session(identity=lambda: None, reached_at=dict)
     session.try_call = lambda command, seconds=0: pair.ask(command.verb, **command.args)
     pair.ask("unit.submit", files=[file("web", f"Route={NAME},tls=none")])

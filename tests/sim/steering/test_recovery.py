@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from actors.host_actors import Environment
 from actors.ingress.inheritance import inherit, reclaim
 from actors.replica.messages import Propose
-from brain import commands
-from brain.store import Store
-from fleet.ingress.records import CONFIG, IngressConfig
-from fleet.notify.heartbeat import HEARTBEAT, Heartbeat
-from fleet.steering.records import ELECTION, Election
+from argosy.host.host_actors import Environment
+from argosy_core.rules.ingress.records import CONFIG, IngressConfig
+from argosy_core.rules.notify.heartbeat import HEARTBEAT, Heartbeat
+from argosy_core.rules.steering.records import ELECTION, Election
+from argosy_core.store import commands
+from argosy_core.store.store import Store
 from kernel.sim import Faults, World
 
 from .. import fleet as simulated

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.machine_verdict import MachineVerdict
-from fleet.records import MachineRecord
-from fleet.steering.election import Candidate, choose
-from fleet.steering.ports import RateLimited
-from fleet.steering.probes import PROBE_S, probe_address
-from fleet.steering.records import PROBES, Holder
+from argosy_core.rules.machine_verdict import MachineVerdict
+from argosy_core.rules.records import MachineRecord
+from argosy_core.rules.steering.election import Candidate, choose
+from argosy_core.rules.steering.ports import RateLimited
+from argosy_core.rules.steering.probes import PROBE_S, probe_address
+from argosy_core.rules.steering.records import PROBES, Holder
 from kernel.sim import Faults, World
 
 from ..half_dead import VISITORS_S

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.ingress.floating import Holding
-from fleet.reach.records import REACH
+from argosy_core.rules.ingress.floating import Holding
+from argosy_core.rules.reach.records import REACH
 from kernel.sim import Faults, World
 
 from ..half_dead import VISITORS_S

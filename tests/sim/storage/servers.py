@@ -6,17 +6,17 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from fleet.network.ranges import bridge_address
-from fleet.network.records import SUBNETS, SubnetRecord
-from fleet.records import key_of
-from fleet.storage import spread
-from fleet.storage.cluster import COPIES, COPIES_MIN, Member, Phase, Spread, StorageCluster
-from fleet.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, STORAGE_UNITS, Daemon
-from fleet.storage.judgement import removal_refusal
-from fleet.storage.membership import GIB
-from fleet.storage.monitors import may_resign
-from fleet.storage.server_port import Disk, Done, Fitness, Group, Setup, StorageServers, Survey
-from fleet.storage.status import Health, StorageStatus
+from argosy_core.rules.network.ranges import bridge_address
+from argosy_core.rules.network.records import SUBNETS, SubnetRecord
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage import spread
+from argosy_core.rules.storage.cluster import COPIES, COPIES_MIN, Member, Phase, Spread, StorageCluster
+from argosy_core.rules.storage.daemons import CONFIG_VARIABLE, NAME_VARIABLE, STORAGE_UNITS, Daemon
+from argosy_core.rules.storage.judgement import removal_refusal
+from argosy_core.rules.storage.membership import GIB
+from argosy_core.rules.storage.monitors import may_resign
+from argosy_core.rules.storage.server_port import Disk, Done, Fitness, Group, Setup, StorageServers, Survey
+from argosy_core.rules.storage.status import Health, StorageStatus
 from kernel.errors import Failed
 from kernel.sim import SimMachine
 

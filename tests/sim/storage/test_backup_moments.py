@@ -7,15 +7,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from actors.operator.verbs.backup import LOAN_S
+from actors.operator.verbs.backups.volume_backup import LOAN_S
 from kernel.errors import Failed
-from kernel.ports import VolumeError
-from kernel.replicated import StorageError
+from kernel.ports.protocols import VolumeError
+from kernel.ports.replicated import StorageError
 from kernel.sim import Faults, World
-from runners.sim.pauses import SimPauses
-from runners.sim.replicated import SimReplicated
 
-from ..apps.repository import ADDRESS, Repository
+from ..apps.backups.repository import ADDRESS, Repository
+from ..ports.pauses import SimPauses
+from ..ports.replicated import SimReplicated
 from ..shell import in_front_of
 from .test_way_back import FILES, ROWS, Case
 from .volume_site import VolumeSite

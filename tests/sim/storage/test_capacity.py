@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from actors.operator.command import Command
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.records import key_of
-from fleet.storage.status import STATUS, Health, StorageStatus
-from fleet.storage.volumes import REPLICATED, USAGE, VolumeUsage
-from kernel.replicated import StorageError, Usage
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.status import STATUS, Health, StorageStatus
+from argosy_core.rules.storage.volumes import REPLICATED, USAGE, VolumeUsage
+from argosy_core.store import commands
+from kernel.ports.replicated import StorageError, Usage
 from kernel.sim import Faults, World
-from runners.sim.replicated import SimReplicated
 
+from ..ports.replicated import SimReplicated
 from .test_operations import Site
 from .volume_site import DATA
 

@@ -4,14 +4,14 @@ import pytest
 
 from actors.replica.messages import Propose
 from actors.storage import mounter
-from brain import commands
-from fleet.records import key_of
-from fleet.storage.cluster import CLUSTER, StorageCluster
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
-from kernel.replicated import StorageError
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.cluster import CLUSTER, StorageCluster
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume, VolumeState
+from argosy_core.store import commands
+from kernel.ports.replicated import StorageError
 from kernel.sim import Faults, World
-from runners.sim.replicated import SimReplicated
 
+from ..ports.replicated import SimReplicated
 from .test_servers import Site
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.records import VOLUMES
+from argosy_core.rules.records import VOLUMES
 from kernel.sim import Faults, World
 
 from ..troubles.test_doctor import report

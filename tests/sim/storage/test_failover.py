@@ -11,14 +11,14 @@ from actors.agent.rights import uses_secret
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.storage.messages import MOUNTER, Hold, Release
-from brain import commands
-from fleet.records import SECRETS, key_of
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER
-from fleet.storage.status import STATUS, Health, StorageStatus
-from fleet.storage.volumes import REPLICATED, USAGE, VolumeState, VolumeUsage
+from argosy_core.rules.records import SECRETS, key_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER
+from argosy_core.rules.storage.status import STATUS, Health, StorageStatus
+from argosy_core.rules.storage.volumes import REPLICATED, USAGE, VolumeState, VolumeUsage
+from argosy_core.store import commands
 from kernel.sim import Faults, World
-from runners.sim.replicated import SimReplicated
 
+from ..ports.replicated import SimReplicated
 from ..units.test_shutdown import shut_down
 from .volume_site import DATA, VolumeSite, unit
 

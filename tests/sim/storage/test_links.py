@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from actors.storage._link_watch import ANSWERED_ROUNDS, LINGER_S, SILENT_ROUNDS
-from fleet.storage._links import UNREACHED
+from actors.storage.link_watch import ANSWERED_ROUNDS, LINGER_S, SILENT_ROUNDS
+from argosy_core.rules.storage.links import UNREACHED
 from kernel.sim import Faults, World
 
 from .test_servers import Site

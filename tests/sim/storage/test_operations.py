@@ -8,16 +8,16 @@ from typing import Any
 import pytest
 
 from actors.operator.command import Command
-from fleet.backups.jobs import BackupJob
-from fleet.records import PLACES, VOLUME_OPERATIONS, VolumeOperation, key_of
-from fleet.storage.volumes import REPLICATED
-from kernel.backups import Snapshot
-from kernel.ports import VolumeError
-from kernel.replicated import Usage
+from argosy_core.rules.backups.jobs import BackupJob
+from argosy_core.rules.records import PLACES, VOLUME_OPERATIONS, VolumeOperation, key_of
+from argosy_core.rules.storage.volumes import REPLICATED
+from kernel.ports.backups import Snapshot
+from kernel.ports.protocols import VolumeError
+from kernel.ports.replicated import Usage
 from kernel.sim import Faults, World
-from runners.sim.replicated import SimReplicated
-from runners.sim.volumes import SimVolumes
 
+from ..ports.replicated import SimReplicated
+from ..ports.volumes import SimVolumes
 from .volume_site import DATA, VolumeSite, unit
 
 ROWS, BACKUP = b"today's rows", b"yesterday's rows"
@@ -183,7 +183,9 @@ def test_a_copy_into_the_storage_is_listed_with_its_rate(site: Site, monkeypatch
     site.begin("restore", repository="/large")
     assert site.world.run_until(lambda: site.last().phase == "switching", 60)
     began = site.world.now
-    monkeypatch.setattr(SimVolumes, "copy_to", lambda *_: monkeypatch.setattr("runners.sim.replicated.STEP_S", 60.0))
+    monkeypatch.setattr(
+        SimVolumes, "copy_to", lambda *_: monkeypatch.setattr("tests.sim.ports.replicated.STEP_S", 60.0)
+    )
     monkeypatch.setattr(SimVolumes, "fetched", lambda *_: int(1000 * (site.world.now - began)))
     site.wait(lambda: site.last().done_bytes > 12_000)
     (row,) = site.fleet.do("volume.list")
@@ -196,7 +198,7 @@ def test_a_restore_can_be_undone_while_its_staged_copy_is_being_deleted(site: Si
     begun = site.begin("restore")
     assert site.world.run_until(lambda: site.last().phase == "done", 60)
     with monkeypatch.context() as patch:
-        patch.setattr("runners.sim.volumes.STEP_S", 10.0)
+        patch.setattr("tests.sim.ports.volumes.STEP_S", 10.0)
         assert not site.fleet.do("volume.operation", id=begun["id"])["cleaning"] and site.last().leftovers
         site.begin("restore", snapshot=begun["kept_as"])
         site.world.run(15)
@@ -255,7 +257,7 @@ def test_a_shared_volume_is_listed_and_backed_up_where_it_can_be_mounted(site: S
 def test_units_start_only_once_their_local_volume_is_deleted(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     """Deleting a state directory would take away the mount that a unit has there."""
     home, real, users = site.start("local"), SimVolumes.delete, []
-    monkeypatch.setattr("runners.sim.volumes.STEP_S", 2.0)
+    monkeypatch.setattr("tests.sim.ports.volumes.STEP_S", 2.0)
     monkeypatch.setattr(SimVolumes, "delete", lambda *args: (users.append(site.running()), real(*args)))
     site.begin("replicate")
     assert site.outcome() == ("done", "block", ROWS)

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.storage import snapshots
-from kernel.replicated import Usage
+from argosy_core.rules.storage import snapshots
+from kernel.ports.replicated import Usage
 from kernel.sim import Faults, World
-from runners.sim.replicated import SimReplicated
 
 from ..apps.shop import MIGRATE, Shop, arguments, service
+from ..ports.replicated import SimReplicated
 from .volume_site import DATA, VolumeSite
 
 
@@ -77,7 +77,7 @@ def test_a_migration_can_be_undone_after_many_attempts(
 def test_no_job_runs_without_its_snapshot_unless_that_is_declined(
     site: VolumeSite, shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fleet.apps._release_preparation.SNAPSHOT_S", 8.0)
+    monkeypatch.setattr("argosy_core.rules.apps.releases.preparation.SNAPSHOT_S", 8.0)
     site.enable()
     assert not shop.outcome(migrating("1", "block size=3G"))
     site.storage.is_down = True

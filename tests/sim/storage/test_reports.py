@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.records import key_of
-from fleet.storage.status import STATUS, Health, StorageStatus
-from fleet.storage.volumes import USAGE, VolumeUsage
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.status import STATUS, Health, StorageStatus
+from argosy_core.rules.storage.volumes import USAGE, VolumeUsage
 from kernel.sim import Faults, World
 
 from ..apps.shop import Shop

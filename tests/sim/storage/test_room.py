@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from actors.operator.access import FromToken
 from actors.operator.command import Command
+from argosy.control.access import FromToken
 from kernel.sim import Faults, World
 
 from ..apps.shop import arguments, container

@@ -12,15 +12,15 @@ from msgspec.structs import replace
 from actors.agent.rights import uses_secret
 from actors.operator.command import Command
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.scheduling.stop_order import stop_order
-from fleet.storage import membership
-from fleet.storage.cluster import SERVER_SEED
-from fleet.storage.daemons import ROLE_KEY, STORAGE_UNITS, Daemon
-from fleet.storage.membership import GIB
-from fleet.storage.server_port import Fitness
-from fleet.storage.status import Health, StorageStatus
-from fleet.storage.volumes import REPLICATED, new_volume
+from argosy_core.rules.scheduling.ordering.stop_order import stop_order
+from argosy_core.rules.storage import membership
+from argosy_core.rules.storage.cluster import SERVER_SEED
+from argosy_core.rules.storage.daemons import ROLE_KEY, STORAGE_UNITS, Daemon
+from argosy_core.rules.storage.membership import GIB
+from argosy_core.rules.storage.server_port import Fitness
+from argosy_core.rules.storage.status import Health, StorageStatus
+from argosy_core.rules.storage.volumes import REPLICATED, new_volume
+from argosy_core.store import commands
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 

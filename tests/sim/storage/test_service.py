@@ -9,12 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.records import UPDATES, UpdateStatus, key_of
-from fleet.storage import notices
-from fleet.storage.membership import GIB
-from fleet.storage.server_keys import derive_key, is_aes256k
-from fleet.storage.server_port import Fitness, Survey
+from argosy_core.rules.records import UPDATES, UpdateStatus, key_of
+from argosy_core.rules.storage import notices
+from argosy_core.rules.storage.membership import GIB
+from argosy_core.rules.storage.server_keys import derive_key, is_aes256k
+from argosy_core.rules.storage.server_port import Fitness, Survey
+from argosy_core.store import commands
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 

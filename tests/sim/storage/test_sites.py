@@ -8,14 +8,14 @@ import pytest
 from msgspec.structs import replace
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.storage import membership
-from fleet.storage.cluster import CLUSTER, Spread, StorageCluster
-from fleet.storage.daemons import Daemon
-from fleet.storage.losses import Outage, outage_without
-from fleet.storage.membership import GIB
-from fleet.storage.spread import REVERT
-from fleet.storage.status import STATUS, StorageStatus
+from argosy_core.rules.storage import membership
+from argosy_core.rules.storage.cluster import CLUSTER, Spread, StorageCluster
+from argosy_core.rules.storage.daemons import Daemon
+from argosy_core.rules.storage.losses import Outage, outage_without
+from argosy_core.rules.storage.membership import GIB
+from argosy_core.rules.storage.spread import REVERT
+from argosy_core.rules.storage.status import STATUS, StorageStatus
+from argosy_core.store import commands
 from kernel.errors import ArgosyError
 from kernel.sim import Faults, World
 

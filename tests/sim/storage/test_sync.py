@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps import storage_choices as choices
-from fleet.unitfile import parser
+from argosy_core.rules.apps.data import storage_choices as choices
+from argosy_core.rules.unitfile import parser
 from kernel.sim import Faults, World
-from runners.sim.replicated import SimReplicated
 
 from ..apps.shop import Shop
+from ..ports.replicated import SimReplicated
 from ..troubles.test_doctor import ids, report
 from . import test_servers
 from .test_releases import keeping

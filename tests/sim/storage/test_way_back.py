@@ -9,18 +9,18 @@ import pytest
 from click.testing import Result
 
 from actors.volume_worker import VolumeWorker
-from fleet.records import key_of
-from fleet.storage import snapshots
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
-from kernel.ports import VolumeError
-from kernel.replicated import StorageError, Usage
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage import snapshots
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume
+from kernel.ports.protocols import VolumeError
+from kernel.ports.replicated import StorageError, Usage
 from kernel.sim import Faults, World
-from runners.sim.pauses import SimPauses
-from runners.sim.processes import SimHandle
-from runners.sim.replicated import SimReplicated, SimVolume
 
 from ..apps.shop import MIGRATE, Shop, arguments, container, exit_with, service
 from ..files.site import act_as
+from ..ports.pauses import SimPauses
+from ..ports.processes import SimHandle
+from ..ports.replicated import SimReplicated, SimVolume
 from ..shell import Shell, in_front_of
 from .volume_site import VolumeSite
 

@@ -10,14 +10,24 @@ from msgspec.structs import replace
 
 from actors.replica.messages import TransferLeadership
 from actors.stored_units import new_record
-from fleet.cluster.leases import LEASE_S
-from fleet.ingress.records import RouteRecord
-from fleet.ingress.table import RouteTable
-from fleet.records import ALIVE, ENDPOINTS, PLACES, UNITS, Desired, EndpointRecord, PlaceRecord, UnitRecord, key_of
-from fleet.unitfile import readings
-from fleet.unitfile.dialect import unmarked
+from argosy.drivers.storage_watch import CUT_OFF_S_MAX
+from argosy_core.rules.cluster.leases import LEASE_S
+from argosy_core.rules.ingress.records import RouteRecord
+from argosy_core.rules.ingress.table import RouteTable
+from argosy_core.rules.records import (
+    ALIVE,
+    ENDPOINTS,
+    PLACES,
+    UNITS,
+    Desired,
+    EndpointRecord,
+    PlaceRecord,
+    UnitRecord,
+    key_of,
+)
+from argosy_core.rules.unitfile import readings
+from argosy_core.rules.unitfile.dialect import unmarked
 from kernel.sim import Faults, World
-from runners.storage_watch import CUT_OFF_S_MAX
 
 from .volume_site import VolumeSite
 

@@ -9,8 +9,8 @@ import pytest
 
 from actors.storage import takeover
 from actors.storage.link import Link
-from fleet.records import key_of
-from fleet.storage.volumes import CLIENTS, Clients
+from argosy_core.rules.records import key_of
+from argosy_core.rules.storage.volumes import CLIENTS, Clients
 from kernel.sim import Faults, World
 
 from ..fleet import FleetFailure, _disturb, _heal, faults_of

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.records import SECRETS, Record, key_of
-from fleet.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
-from fleet.storage.volumes import REPLICATED, ReplicatedVolume
+from argosy_core.rules.records import SECRETS, Record, key_of
+from argosy_core.rules.storage.cluster import CLIENT_KEY, CLUSTER, Phase, StorageCluster
+from argosy_core.rules.storage.volumes import REPLICATED, ReplicatedVolume
+from argosy_core.store import commands
 from kernel.sim import World
 
 from ..stage import Stage

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from actors.replica.messages import ForwardedChange, Propose, Query
-from brain.journal import Journal
-from brain.restore import replay
+from argosy_core.store.journal import Journal
+from argosy_core.store.restore import replay
 from kernel.sim import Faults, SimDisk, World
 
 from ..fleet import Fleet, FleetMachine

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from actors.operator._changes import edits
 from actors.replica import packing as packer
 from actors.replica.messages import Propose
-from brain import commands, keyspace, packing, retention, snapshot
-from brain.commands import Command
-from brain.store import Store
-from brain.wal import DamagedLogError
-from fleet.records import MACHINES, PLACES, STATES, UNITS, MachineRecord, key_of
+from argosy.control.changes import edits
+from argosy_core.rules.records import MACHINES, PLACES, STATES, UNITS, MachineRecord, key_of
+from argosy_core.store import commands, keyspace, packing, retention, snapshot
+from argosy_core.store.commands import Command
+from argosy_core.store.store import Store
+from argosy_core.store.wal import DamagedLogError
 from kernel.sim import Faults, World
 
 from ..stage import Stage

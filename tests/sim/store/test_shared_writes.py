@@ -11,7 +11,7 @@ from actors.agent.messages import AgentPropose
 from actors.agent.rights import check_command
 from actors.replica.messages import KeepAlive, Propose
 from actors.replica.proposals import COMMAND_BYTES_MAX
-from fleet.records import ALIVE, STATES, StateRecord, key_of
+from argosy_core.rules.records import ALIVE, STATES, StateRecord, key_of
 from kernel.sim import Faults, World
 from transport.router import FromAgent
 

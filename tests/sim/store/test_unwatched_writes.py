@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from actors.replica.watches import Watches
-from brain import commands
-from brain.store import Store
+from argosy_core.store import commands
+from argosy_core.store.store import Store
 from kernel.sim import Faults, World
 
 from ...work import work

@@ -8,10 +8,12 @@ from typing import NamedTuple
 import pytest
 
 from actors import pace
-from actors.operator._state import _pages
 from actors.operator.command import Command
-from actors.operator.commands.monitoring import pages, troubles
-from actors.operator.troubles import failover, index, limits, network, precautions
+from argosy.control.handlers.monitoring import pages, troubles
+from argosy.control.state import pages as pages_module
+from argosy.control.troubles import index
+from argosy.control.troubles.availability import failover
+from argosy.control.troubles.doctor import limits, network, precautions
 from kernel.sim import Faults, World
 
 from ..phantoms import ON_PHANTOMS, Phantoms
@@ -31,7 +33,7 @@ TURNS = [
     (troubles, "TURN_MACHINES", 8),
     (troubles, "TURN_TROUBLES", 2),
     (index, "TURN_KEYS", 4),
-    (_pages, "TURN_RECORDS", 4),
+    (pages_module, "TURN_RECORDS", 4),
     (limits, "TURN_ROWS", 4),
     (precautions, "TURN_UNITS", 8),
     (failover, "APPS_MAX", 2),

@@ -10,12 +10,12 @@ import msgspec
 import pytest
 
 from actors.operator.command import Command
-from cli.doctor.examination import Examination
-from fleet.backups.jobs import BackupJob
-from fleet.backups.volume_backups import Backup
-from fleet.network.check import Finding, Result, Step
-from fleet.troubles import advice
-from fleet.troubles.report import Check, Outcome, Report
+from argosy.cli.doctor.examination import Examination
+from argosy_core.rules.backups.jobs import BackupJob
+from argosy_core.rules.backups.volume_backups import Backup
+from argosy_core.rules.network.check import Finding, Result, Step
+from argosy_core.rules.troubles import advice
+from argosy_core.rules.troubles.report import Check, Outcome, Report
 from kernel.sim import Faults, World
 
 from ..network.test_overlay import Networked

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from runners.sim.processes import SimContainers
-
 from ..images.test_spares import WEB, open_shop  # noqa: F401 - a fixture
+from ..ports.processes import SimContainers
 
 
 def test_the_plan_and_the_doctor_name_them(open_shop, monkeypatch, tmp_path):  # noqa: F811

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from actors.operator.troubles import capacity, survival
-from fleet.records import MACHINES, MachineRecord
+from argosy.control.troubles.availability import capacity, survival
+from argosy_core.rules.records import MACHINES, MachineRecord
 from kernel.sim import Faults, World
 
 from ..phantoms import Phantoms

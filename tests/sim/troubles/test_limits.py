@@ -9,19 +9,19 @@ from pathlib import Path
 import pytest
 
 from actors.leader.scheduling import inventory
-from actors.operator.troubles import limits
 from actors.replica.messages import Propose
-from bench.hollow_apps import Application, deploy_arguments
-from bench.hollow_ports import ReportingRunner
-from brain import commands
-from fleet.images.records import TAGS, TagRecord
-from fleet.records import SECRETS
+from argosy.control.troubles.doctor import limits
+from argosy_core.rules.images.records import TAGS, TagRecord
+from argosy_core.rules.records import SECRETS
+from argosy_core.store import commands
+from bench.fleets.hollow_apps import Application, deploy_arguments
+from bench.fleets.hollow_ports import ReportingRunner
 from kernel.errors import Failed
 from kernel.sim import Faults, World
-from runners.sim.processes import SimContainers
 
 from ..apps.test_reaching import add_bridges
 from ..images.yard import Yard
+from ..ports.processes import SimContainers
 from ..shell import _connected
 
 
@@ -79,7 +79,7 @@ def deploy(yard: Yard, name: str, containers: int) -> None:
 
 def leave_four_addresses_each(yard: Yard, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(inventory, "ADDRESSES_MAX", 4)
-    monkeypatch.setattr("fleet.network.subnets.MACHINE_SUBNETS_MAX", 1)
+    monkeypatch.setattr("argosy_core.rules.network.subnets.MACHINE_SUBNETS_MAX", 1)
     monkeypatch.setattr(SimContainers, "open", ReportingRunner.open)
     add_bridges(yard.fleet, monkeypatch)
     for machine in yard.fleet.machines:

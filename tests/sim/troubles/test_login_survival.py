@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.troubles.survival import Obstacle
+from argosy_core.rules.troubles.failover.survival import Obstacle
 
 from ..journeys.pool import projects
 from ..journeys.pool.admin import Admin

@@ -14,18 +14,18 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from actors.operator.verbs import app_rehearsal
-from fleet.memory_settings import NO_SETTINGS
-from fleet.records._sides import unit_of
-from fleet.sessions import Observation
-from fleet.troubles import overrides
-from runners.sim.processes import SimHandle, SimSession
+from actors.operator.verbs.apps import rehearsal
+from argosy_core.rules.memory_settings import NO_SETTINGS
+from argosy_core.rules.records.sides import unit_of
+from argosy_core.rules.sessions import Observation
+from argosy_core.rules.troubles.applications import overrides
 
 from ...patient import follow, readme_compose
 from ..fleet import Fleet
 from ..journeys import backups
 from ..journeys.site import Setting, Site, open_site
 from ..notify.pager import TARGET_URL
+from ..ports.processes import SimHandle, SimSession
 
 MIB = 2**20
 #: The open port of each service, and the peak of its memory.
@@ -236,7 +236,7 @@ def test_a_connection_neither_hides_a_failing_client_nor_vouches_for_an_update(s
     (shop / "compose.override.yaml").write_text(edit)
     site.ok("app", "deploy", ".", cwd=shop)
     assert "the health check of shop-db.service only opens a connection" in site.run("doctor").stdout
-    for verb in (app_rehearsal.SUBJECTS, app_rehearsal.SERVICES):
+    for verb in (rehearsal.SUBJECTS, rehearsal.SERVICES):
         assert [row["name"] for row in site.ask(verb.name, {"name": "shop"}) if row["is_checked"]] == ["web"]
 
 

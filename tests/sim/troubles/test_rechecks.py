@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fleet.troubles.costs import FAILURES
+from argosy_core.rules.troubles.costs import FAILURES
 from kernel.sim import Faults, World
 
 from ..updates.estate import WEB, Estate

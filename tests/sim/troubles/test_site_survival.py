@@ -7,9 +7,9 @@ from contextlib import ExitStack
 import pytest
 
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.ingress.records import UNIT as INGRESS
-from fleet.steering.records import HOLDER, Holder
+from argosy_core.rules.ingress.records import UNIT as INGRESS
+from argosy_core.rules.steering.records import HOLDER, Holder
+from argosy_core.store import commands
 
 from ..journeys.pool.admin import Admin
 from ..journeys.pool.layouts import servers_in

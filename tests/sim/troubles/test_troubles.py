@@ -11,12 +11,12 @@ import pytest
 
 from actors.lock_manager import SetPhase
 from actors.operator.command import Command
-from actors.operator.troubles.examiner import Examiner
 from actors.replica.messages import TransferLeadership
-from fleet.ingress.issuer import AcmeError
-from fleet.ingress.orders import DAY_S
-from fleet.troubles.trouble import Kind, Severity, Trouble, Troubles
-from fleet.troubles.units import CALM_S
+from argosy.control.troubles.examiner import Examiner
+from argosy_core.rules.ingress.certificates.issuer import AcmeError
+from argosy_core.rules.ingress.certificates.orders import DAY_S
+from argosy_core.rules.troubles.applications.units import CALM_S
+from argosy_core.rules.troubles.trouble import Kind, Severity, Trouble, Troubles
 from kernel.sim import Faults, World
 
 from ..apps.shop import Shop

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from fleet.backups.jobs import BackupJob
+from argosy_core.rules.backups.jobs import BackupJob
 from kernel.sim import Faults, World
-from runners.sim.volumes import SimVolumes
 
 from ..fleet import Fleet
+from ..ports.volumes import SimVolumes
 from ..shell import Shell, in_front_of
 from ..slots import Publisher
 
@@ -118,8 +118,8 @@ def test_a_person_or_a_job_can_stop_a_rollout_before_it_erases_data(shell: Shell
     submit(shell, "notes.service", f"{NOTES}[X-Fleet]\nMachineID=m1\n")
     refused = shell.run("release", "rollout", "2.0", "--refuse-data-loss")
     assert refused.exit_code == 1 and ERASED in refused.stderr, refused.output
-    monkeypatch.setattr("cli.output.show.is_for_person", lambda: True)
-    monkeypatch.setattr("cli.output.countdown.time.sleep", press_ctrl_c)
+    monkeypatch.setattr("argosy.cli.output.show.is_for_person", lambda: True)
+    monkeypatch.setattr("argosy.cli.output.countdown.time.sleep", press_ctrl_c)
     canceled = shell.run("release", "rollout", "2.0")
     assert canceled.exit_code == 130 and ERASED in canceled.stderr, canceled.output
     assert shell.ask("release.status", {})["rollout"] is None

@@ -7,8 +7,8 @@ import pytest
 from actors.local.store import StoreAccess
 from actors.unit.messages import MayStart, Report
 from actors.unit.permission import ANSWER_S
-from brain.store import Item
-from fleet.records import STATES, StateRecord, key_of
+from argosy_core.rules.records import STATES, StateRecord, key_of
+from argosy_core.store.store import Item
 from kernel.sim import Faults, World
 
 from ..fleet import UNIT, Fleet, play

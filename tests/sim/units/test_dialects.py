@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from actors.raft_peer import Propose
 from actors.stored_units import new_record
-from brain import commands
-from fleet.records import UNITS, Desired, key_of
-from fleet.unitfile.parser import content_hash
+from argosy_core.rules.records import UNITS, Desired, key_of
+from argosy_core.rules.unitfile.parser import content_hash
+from argosy_core.store import commands
 
 from ..shell import SERVICE, Shell, open_shell
 

@@ -15,7 +15,7 @@ from actors.local.store import StoreAccess
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.store_client import Mirror, StoreClient
-from fleet.records import (
+from argosy_core.rules.records import (
     ALIVE,
     ENDPOINTS,
     PLACES,

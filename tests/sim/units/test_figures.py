@@ -12,12 +12,12 @@ import pytest
 from actors.figures import collector
 from actors.figures.collector import COLLECTOR, REPORT
 from actors.operator.command import Command
-from fleet.figures.board import UNITS_BYTES_MAX, Board, Report, encode_units, interval_s
-from fleet.figures.port import Measurement, Target
-from fleet.figures.series import Grid, Subject
-from fleet.figures.values import Disk, MachineFigures, UnitFigures
+from argosy.drivers.figures.archive import Archive
+from argosy_core.rules.figures.board import UNITS_BYTES_MAX, Board, Report, encode_units, interval_s
+from argosy_core.rules.figures.port import Measurement, Target
+from argosy_core.rules.figures.series import Grid, Subject
+from argosy_core.rules.figures.values import Disk, MachineFigures, UnitFigures
 from kernel.sim import Faults, SimMachine, World
-from runners.figures.archive import Archive
 
 from ..fleet import Fleet
 from ..stage import Stage

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from fleet.records import PLACES, STATES
+from argosy_core.rules.records import PLACES, STATES
 from kernel.sim import Faults, World
 
 from ..stage import Stage

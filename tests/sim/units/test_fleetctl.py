@@ -10,11 +10,11 @@ from urllib.parse import quote
 
 import pytest
 
-from actors.operator.commands.unit import listings
-from fleet.records import UNITS, key_of
-from gateway import fleet_api
-from gateway.fleet_api import FleetApi, FleetRequest, Stops
-from gateway.http.caller import Caller
+from argosy.control.handlers.unit import listings
+from argosy.gateway import fleet_api
+from argosy.gateway.fleet_api import FleetApi, FleetRequest, Stops
+from argosy.gateway.http.caller import Caller
+from argosy_core.rules.records import UNITS, key_of
 from kernel.sim import Faults, World
 
 from ..stage import Stage

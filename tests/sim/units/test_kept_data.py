@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 from click.testing import Result
 
-from fleet.backups import catalog
-from fleet.storage import snapshots
-from kernel.backups import Snapshot
-from kernel.ports import VolumeError
-from runners.sim.volumes import SimVolumes
+from argosy_core.rules.backups import catalog
+from argosy_core.rules.storage import snapshots
+from kernel.ports.backups import Snapshot
+from kernel.ports.protocols import VolumeError
 
 from ..apps.shop import arguments, container, service
 from ..files.site import give_engine, until
+from ..ports.volumes import SimVolumes
 from ..shell import Shell, open_shell
 
 DATA, OTHER = "/var/lib/data", "/var/lib/other"
@@ -62,7 +62,7 @@ class Case:
 
 @pytest.fixture
 def shell(monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
-    monkeypatch.setattr("cli.output.volume_progress.POLL_S", 0)
+    monkeypatch.setattr("argosy.cli.output.volume_progress.POLL_S", 0)
     with open_shell(1, 1) as opened:
         yield opened
 
@@ -147,7 +147,7 @@ def test_a_restore_on_another_machine_is_undone_by_going_back(shell: Shell) -> N
 
 
 def test_kept_data_gives_way_to_services_but_not_to_another_restore(shell: Shell, monkeypatch) -> None:
-    monkeypatch.setattr("runners.sim.volumes.DISK_BYTES", 1000)
+    monkeypatch.setattr("tests.sim.ports.volumes.DISK_BYTES", 1000)
     case = Case(shell)
     case.restored("aaaa")
     case.restored("bbbb")

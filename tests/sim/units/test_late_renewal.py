@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fleet.records import STATES, key_of
+from argosy_core.rules.records import STATES, key_of
 from kernel.sim import Faults, World
 
 from ..stage import Stage

@@ -11,15 +11,16 @@ import pytest
 from msgspec.structs import replace
 
 from actors import pace
-from actors.operator import fleet_view
-from actors.operator._changes import edits
-from actors.operator._state import units
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.stored_units import new_record
-from brain import commands
-from fleet.records import UNITS, Desired, key_of
-from fleet.unitfile import limits, parser
+from argosy.control import fleet_view
+from argosy.control.changes import edits
+from argosy.control.state import units
+from argosy_core.rules.records import UNITS, Desired, key_of
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.directives import limits
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..stage import Stage

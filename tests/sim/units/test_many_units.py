@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from actors.operator._changes.edits import EDIT_BATCH, want_with_others
 from actors.operator.command import Command
-from actors.operator.commands.unit import units
-from actors.operator.fleet_mirror import FleetMirror
 from actors.replica.messages import Propose
-from fleet.records import ORDERS, UNITS, MachineRecord, Orders
+from argosy.control.changes.edits import EDIT_BATCH, want_with_others
+from argosy.control.fleet_mirror import FleetMirror
+from argosy.control.handlers.unit import units
+from argosy_core.rules.records import ORDERS, UNITS, MachineRecord, Orders
 from kernel.errors import Missing
 from kernel.sim import Faults, World
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from runners.volumes.presence import SeenVolumes
+from argosy.drivers.volumes.presence import SeenVolumes
 
 from ..files.site import ON_AGENT, open_site, until
 from ..fleet import Fleet

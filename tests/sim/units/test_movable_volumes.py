@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from fleet.scheduling.movable_volumes import AGAIN_S
-from kernel.backups import Snapshot
+from argosy_core.rules.scheduling.movable_volumes import AGAIN_S
+from kernel.ports.backups import Snapshot
 from kernel.sim import Faults, World
 
 from ..fleet import Fleet
@@ -255,7 +255,7 @@ def test_a_database_that_an_operator_starts_empty_leaves_an_old_copy_too(here: S
 
 
 def test_a_long_pull_is_reported_instead_of_failing_the_plan(here: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runners.sim.processes.IMAGE_S", 60)
+    monkeypatch.setattr("tests.sim.ports.processes.IMAGE_S", 60)
     answer = here.fleet.do("image.volumes", application="shop", image="r.example/cache:1", platform="linux/arm/v7")
     assert answer["pulled_by"] == "m1"
 

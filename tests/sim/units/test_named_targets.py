@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fleet.unitfile import parser
+from argosy_core.rules.unitfile import parser
 from kernel.errors import BadRequest
 
 from ..shell import SERVICE, Shell, open_shell

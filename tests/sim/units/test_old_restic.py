@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.backups.volume_backups import FIRST_FORMAT
-from fleet.records import DistributionState
-from kernel.backups import Repository, Snapshot
+from argosy_core.rules.backups.volume_backups import FIRST_FORMAT
+from argosy_core.rules.records import DistributionState
+from kernel.ports.backups import Repository, Snapshot
 from kernel.sim import World
-from runners.sim.volumes import SimVolumes
 
+from ..ports.volumes import SimVolumes
 from ..updates.test_reboots import SimDistribution, Site
 
 

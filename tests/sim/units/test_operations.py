@@ -14,11 +14,11 @@ from msgspec import to_builtins
 
 from actors.operator.verbs.cluster import OPERATIONS
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.ingress.certificates import ORDERS, OrderRecord
-from fleet.operations import SOURCES, Operation
-from fleet.records import UPDATES, VOLUME_OPERATIONS, UpdateStatus, VolumeOperation, VolumePhase
-from gateway.public_views import PublicViews
+from argosy.gateway.public_views import PublicViews
+from argosy_core.rules.ingress.certificates.records import ORDERS, OrderRecord
+from argosy_core.rules.operations import SOURCES, Operation
+from argosy_core.rules.records import UPDATES, VOLUME_OPERATIONS, UpdateStatus, VolumeOperation, VolumePhase
+from argosy_core.store import commands
 
 from ..files.site import until
 from ..shell import Shell, open_shell

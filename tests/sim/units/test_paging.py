@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from actors.operator import unit_index
 from actors.operator.command import Command
-from actors.operator.commands.monitoring import pages
-from actors.operator.commands.unit import listings
+from argosy.control import unit_index
+from argosy.control.handlers.monitoring import pages
+from argosy.control.handlers.unit import listings
 from kernel.sim import Faults, World
 
 from ..apps.shop import arguments, service
@@ -74,7 +74,7 @@ def test_a_page_follows_changes_and_reads_only_what_it_shows(stage: Stage, monke
     )
     assert listed(stage, limit=1) == read == ["idle.service"]
 
-    monkeypatch.setattr("actors.operator.commands.unit.explanations.view_of", None)
+    monkeypatch.setattr("argosy.control.handlers.unit.explanations.view_of", None)
     assert stage.fleet.do("unit.status", unit="web@1", brief=True)["why"]["reason"].endswith("active (running)")
     assert "nobody asked" in stage.fleet.do("unit.why", unit="idle", brief=True)["reason"]
 

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from actors.machine import ENGINE_DOWN
-from fleet.records import MACHINES, MachineRecord, key_of
-from fleet.severity import up_and_wanted
-from gateway.web import PARTS, overview_of
+from argosy.gateway.web import PARTS, overview_of
+from argosy_core.rules.records import MACHINES, MachineRecord, key_of
+from argosy_core.rules.severity import up_and_wanted
 from kernel.sim import Faults, World
 
 from ..disk import HeldWrites

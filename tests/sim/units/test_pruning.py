@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from cli.units.origins import origin_of, repository_name
-from fleet.deploy.pruning import PLACE_CHARS_MAX
+from argosy.cli.units.origins import origin_of, repository_name
+from argosy_core.rules.deploy.pruning import PLACE_CHARS_MAX
 from kernel.errors import BadRequest
 
 from ..shell import SERVICE, Shell, open_shell

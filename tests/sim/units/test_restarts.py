@@ -10,8 +10,8 @@ from actors.local.lease import LEASE_S, RESTART_S
 from actors.local.states import UnitStates
 from actors.local.store import StoreAccess
 from actors.machine import Machine
-from brain.store import Item
-from fleet.records import PLACES
+from argosy_core.rules.records import PLACES
+from argosy_core.store.store import Item
 from kernel.actor import AskTimeout
 from kernel.sim import Faults, World
 

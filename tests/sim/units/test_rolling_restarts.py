@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from fleet.deploy.restart import RESTARTS
+from argosy_core.rules.deploy.restart import RESTARTS
 from kernel.sim import Faults, World
 
 from ..stage import Stage

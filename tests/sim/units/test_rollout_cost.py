@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fleet.records import ROLLOUTS, RolloutPhase, RolloutRecord
+from argosy_core.rules.records import ROLLOUTS, RolloutPhase, RolloutRecord
 from kernel.sim import Faults, World
 
 from ...work import TOLERANCE, work

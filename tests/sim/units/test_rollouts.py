@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from kernel.sim import Faults, World
-from runners.sim.processes import IMAGE_S, SimContainers
 
 from ..fleet import Fleet
+from ..ports.processes import IMAGE_S, SimContainers
 from ..seeds import few_of
 from ..stage import Stage
 

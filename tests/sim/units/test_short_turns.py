@@ -8,17 +8,17 @@ from typing import Any
 import pytest
 
 from actors import pace
-from actors.operator import fleet_view
-from actors.operator._changes import edits
 from actors.operator.command import Command
-from actors.operator.commands.monitoring import pages
-from actors.operator.commands.unit import _log_sources, listings, units
-from actors.operator.troubles import index
 from actors.replica import parts
 from actors.replica.proposals import COMMAND_BYTES_MAX
 from actors.replica.window import Window
 from actors.store_client import PER_UNIT
 from actors.stored_units import StoredUnits
+from argosy.control import fleet_view
+from argosy.control.changes import edits
+from argosy.control.handlers.monitoring import pages
+from argosy.control.handlers.unit import listings, log_sources, units
+from argosy.control.troubles import index
 from kernel.sim import Faults, World
 
 from ..phantoms import ON_PHANTOMS, Phantoms
@@ -75,7 +75,7 @@ def stage() -> Iterator[Stage]:
         made.put(u_=ON_PHANTOMS, web="[X-Fleet]\nMachineID=m1\n", mars="[X-Fleet]\nMachineMetadata=planet=mars\n")
         made.do("unit.start", ALL, "web")
         made.do("unit.start", "mars", no_block=True)
-        for module in (pace, _log_sources):
+        for module in (pace, log_sources):
             patch.setattr(module, "TURN_RECORDS", 10)
         for module, name in ((pace, "TURN_ROWS"), (pages, "TURN_ROWS"), (index, "TURN_KEYS"), (parts, "PART_KEYS")):
             patch.setattr(module, name, 5)

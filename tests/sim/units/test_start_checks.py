@@ -8,13 +8,13 @@ from collections.abc import Iterator
 import pytest
 
 from actors.unit.reporter import Reporter
-from fleet.container._start_checks import PORT_S_MAX, ROUTED_S_MAX, port_patience
-from fleet.container.arguments import ContainerRun
-from fleet.unitfile import parser
-from fleet.workloads import HealthChanged
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.container.start_checks import PORT_S_MAX, ROUTED_S_MAX, port_patience
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.workloads import HealthChanged
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
+from ..ports.processes import SimHandle
 from ..stage import Stage
 
 UNIT = "web.service"

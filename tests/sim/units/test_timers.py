@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from fleet.records import TIMERS, UNITS, UnitRecord
+from argosy_core.rules.records import TIMERS, UNITS, UnitRecord
 from kernel.sim import Faults, World
 
 from ..fleet import Fleet

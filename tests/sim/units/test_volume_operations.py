@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from actors.operator.command import Command
 from actors.replica.messages import Propose
-from brain import commands
-from fleet.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, key_of
-from kernel.backups import Snapshot
-from kernel.ports import VolumeError
+from argosy_core.rules.records import VOLUME_OPERATIONS, VOLUMES, VolumeCopy, VolumeOperation, key_of
+from argosy_core.store import commands
+from kernel.ports.backups import Snapshot
+from kernel.ports.protocols import VolumeError
 from kernel.sim import Faults, World
-from runners.sim.volumes import SimVolumes
 
+from ..ports.volumes import SimVolumes
 from ..seeds import few_of
 from ..stage import Stage
 
@@ -480,7 +480,7 @@ def test_an_unsafe_backup_is_restored_only_by_choice_and_with_a_warning() -> Non
 
 
 def test_a_move_waits_for_a_long_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("fleet.volumes.operations.STOP_WAIT_S", 5.0)
+    monkeypatch.setattr("argosy_core.rules.volumes.operations.STOP_WAIT_S", 5.0)
     with World(1, Faults()) as world:
         site = Site(world, f"{DB}TimeoutStopSec=100\n")
         site.machine(site.home).place.stop_s = 10
@@ -492,7 +492,7 @@ def test_a_move_waits_for_a_long_grace_period(monkeypatch: pytest.MonkeyPatch) -
 def test_an_operation_right_after_a_restore_waits_for_its_cleanup(monkeypatch: pytest.MonkeyPatch) -> None:
     with site() as here:
         with monkeypatch.context() as slow_disk:
-            slow_disk.setattr("runners.sim.volumes.STEP_S", 4.0)
+            slow_disk.setattr("tests.sim.ports.volumes.STEP_S", 4.0)
             here.restore(no_keep=True)
             here.reach("done")
             assert here.operations()[-1].leftovers

@@ -85,7 +85,7 @@ def test_volumes_that_an_old_store_lacks_are_recorded_after_the_upgrade(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Of units that run already, without anything happening to them."""
-    monkeypatch.setattr("actors.leader.scheduling._phases._record_volume_locations", lambda _: None)
+    monkeypatch.setattr("actors.leader.scheduling.phases._record_volume_locations", lambda _: None)
     stage = Stage(world, 1)
     stage.put(db=DATA)
     stage.fleet.do("unit.start", units=["db"])

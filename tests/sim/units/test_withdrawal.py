@@ -11,10 +11,10 @@ from actors.local.lease import LEASE_S
 from actors.operator.verbs.unit import STOP
 from actors.replica.messages import Propose
 from actors.unit.withdrawal import Withdrawal
-from brain import commands
-from fleet.ingress.records import SERVING, Confirmation, confirmation_key
-from fleet.records import ENDPOINTS, EndpointRecord
-from fleet.withdrawal import CONFIRM_S_MAX, DELAY_S
+from argosy_core.rules.ingress.records import SERVING, Confirmation, confirmation_key
+from argosy_core.rules.records import ENDPOINTS, EndpointRecord
+from argosy_core.rules.withdrawal import CONFIRM_S_MAX, DELAY_S
+from argosy_core.store import commands
 from kernel.sim import Faults, World
 
 from ..fleet import FleetFailure

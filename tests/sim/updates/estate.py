@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from brain.raft import Settings
-from fleet.container.arguments import ContainerRun
-from fleet.workloads import Ended
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.workloads import Ended
+from argosy_core.store.raft import Settings
 from kernel.sim import World
-from runners.sim.processes import SimHandle
 
 from ..fleet import Fleet, FleetMachine
+from ..ports.processes import SimHandle
 from ..slots import Publisher
 from ..stage import Stage
 from ..storage.servers import SimCeph

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.unitfile import first_versions
-from fleet.unitfile.since import since
-from fleet.version import VERSION
+from argosy_core.rules.unitfile import first_versions
+from argosy_core.rules.unitfile.since import since
+from argosy_core.rules.version import VERSION
 
 
 @pytest.fixture

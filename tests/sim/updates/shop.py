@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from fleet.ingress.records import UNIT as INGRESS
-from fleet.storage.membership import GIB
-from fleet.storage.server_port import Fitness
-from fleet.updates import rounds
-from fleet.workloads import Empty, Failed
-from kernel.replicated import StorageError
+from argosy_core.rules.ingress.records import UNIT as INGRESS
+from argosy_core.rules.storage.membership import GIB
+from argosy_core.rules.storage.server_port import Fitness
+from argosy_core.rules.updates import rounds
+from argosy_core.rules.workloads import Empty, Failed
+from kernel.ports.replicated import StorageError
 from kernel.sim import World
-from runners.sim.processes import SimHandle
-from runners.sim.replicated import SimReplicated
 
 from ..notify.senders import add_senders
+from ..ports.processes import SimHandle
+from ..ports.replicated import SimReplicated
 from ..slots import Publisher
 from ..steering.cloud import Rented
 from ..storage.servers import SimCeph

@@ -7,13 +7,13 @@ from functools import partial
 
 import pytest
 
-from actors.operator.commands.machine import probes
-from fleet.storage.daemons import Daemon
-from fleet.updates import rounds
-from fleet.updates.probes import PROBE_S
+from argosy.control.handlers.machine import probes
+from argosy_core.rules.storage.daemons import Daemon
+from argosy_core.rules.updates import rounds
+from argosy_core.rules.updates.probes import PROBE_S
 from kernel.sim import Faults, World
-from runners.sim.processes import SimContainers
 
+from ..ports.processes import SimContainers
 from .shop import FAULTS, Shop
 
 #: Seconds for which the services of one drained machine are away.

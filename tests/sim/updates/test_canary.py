@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fleet.records import DistributionState, Fitness, MachineRecord, Turn
-from fleet.records._way_back import WayBack
-from fleet.troubles.unpatched import way_back
-from fleet.updates import rounds
-from fleet.updates.policy import DAY_S, Policy
+from argosy_core.rules.records import DistributionState, Fitness, MachineRecord, Turn
+from argosy_core.rules.records.way_back import WayBack
+from argosy_core.rules.troubles.infrastructure.unpatched import way_back
+from argosy_core.rules.updates import rounds
+from argosy_core.rules.updates.policy import DAY_S, Policy
 from kernel.sim import Faults, World
 
 from .estate import Estate, SlowEstate

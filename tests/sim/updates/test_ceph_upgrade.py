@@ -9,9 +9,9 @@ import pytest
 from msgspec.structs import replace
 
 from actors.operator.command import Command
-from fleet.storage.daemons import Daemon
-from kernel.boot_record import BootRecord
+from argosy_core.rules.storage.daemons import Daemon
 from kernel.errors import BadRequest, Failed
+from kernel.ports.boot_record import BootRecord
 from kernel.sim import Faults, World
 
 from ..shell import in_front_of

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from fleet.container.arguments import ContainerRun
-from fleet.troubles.kinds import KINDS
-from fleet.troubles.trouble import Kind
-from fleet.updates.rounds import RETURN_S
-from fleet.workloads import Ended, HealthChanged
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.troubles.kinds import KINDS
+from argosy_core.rules.troubles.trouble import Kind
+from argosy_core.rules.updates.rounds import RETURN_S
+from argosy_core.rules.workloads import Ended, HealthChanged
 from kernel.sim import Faults, World
-from runners.sim.processes import SimHandle
 
+from ..ports.processes import SimHandle
 from .estate import WEB, Estate, SlowEstate
 
 DAY_S = 86400.0

@@ -8,12 +8,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from actors.operator.commands.machine import probes
 from actors.replica.messages import ReplicaError
 from actors.update import judge, updater
 from actors.update.health import Health
 from actors.update.own_lock import OwnLock
-from fleet.updates import rounds
+from argosy.control.handlers.machine import probes
+from argosy_core.rules.updates import rounds
 from kernel.sim import Faults, World
 
 from .estate import WEB, Estate

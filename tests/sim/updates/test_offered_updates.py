@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from cli.provision.security_updates import WINDOW
+from argosy.cli.provision.security_updates import WINDOW
 
 from ..shell import Shell, open_shell
 
@@ -17,8 +17,8 @@ BERLIN = "Sat 22:00 Europe/Berlin for 4h"
 @pytest.fixture
 def shell(monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
     """The command line at a terminal, in front of the cluster that the command is taken to have created."""
-    monkeypatch.setattr("cli.provision.addition.add_machines", lambda *_: ["m1"])
-    monkeypatch.setattr("cli.commands.install.can_ask", lambda: True)
+    monkeypatch.setattr("argosy.cli.provision.addition.add_machines", lambda *_: ["m1"])
+    monkeypatch.setattr("argosy.cli.commands.clusters.install.can_ask", lambda: True)
     with open_shell() as shell:
         yield shell
 
@@ -49,6 +49,6 @@ def test_without_a_whole_yes_they_stay_disabled(shell: Shell, keys: str) -> None
 
 def test_scripts_and_later_machines_get_no_question(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     said = add(shell, "y\n\n") + add(shell, "y\n\n", "--bootstrap", "--json")
-    monkeypatch.setattr("cli.commands.install.can_ask", lambda: False)
+    monkeypatch.setattr("argosy.cli.commands.clusters.install.can_ask", lambda: False)
     said += add(shell, "y\n\n", "--bootstrap")
     assert "security updates" not in said and setting(shell) == (False, [])

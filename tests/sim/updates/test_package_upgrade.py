@@ -13,15 +13,15 @@ from unittest.mock import create_autospec
 
 import pytest
 
-from bench.upgrade_waves import count_waves
-from cli.commands import upgrade as command
-from cli.provision import upgrade
-from cli.provision.package import Description
-from cli.provision.ssh_install import AddError
-from cli.provision.trial import Installation, Progress, Trial
-from cli.provision.waves import Agent, Wave
-from cli.session import ClientSession
-from fleet.storage.daemons import STORAGE_UNITS
+from argosy.cli.commands.clusters import upgrade as command
+from argosy.cli.provision import upgrade
+from argosy.cli.provision.package import Description
+from argosy.cli.provision.ssh_install import AddError
+from argosy.cli.provision.trial import Installation, Progress, Trial
+from argosy.cli.provision.waves import Agent, Wave
+from argosy.cli.session import ClientSession
+from argosy_core.rules.storage.daemons import STORAGE_UNITS
+from bench.operations.upgrade_waves import count_waves
 
 from ..shell import SERVICE, Shell, open_shell
 from .new_key import new_key

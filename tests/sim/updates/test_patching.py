@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from fleet.troubles.kinds import KINDS
-from fleet.troubles.trouble import Kind
-from fleet.updates import rounds
+from argosy_core.rules.troubles.kinds import KINDS
+from argosy_core.rules.troubles.trouble import Kind
+from argosy_core.rules.updates import rounds
 from kernel.sim import Faults, World
-from runners.sim.images import RATE_LIMITED
 
 from ..images.test_spares import Shop
 from ..notify.senders import add_senders
+from ..ports.images import RATE_LIMITED
 from ..shell import in_front_of
 from ..slots import Publisher
 from .test_reboots import HOOK, Site
@@ -121,7 +121,7 @@ def test_the_next_round_is_announced_and_can_be_begun_at_once(world: World, monk
     site.ask("machine.cancel-reboots")
     assert site.ask("machine.updates")["next_round_at"] == pytest.approx(site.ask("host.clock") + HOUR_S, abs=5)
     with in_front_of(site.fleet) as shell:
-        monkeypatch.setattr("cli.commands.reboots.time.time", lambda: site.machine("m1").wall())
+        monkeypatch.setattr("argosy.cli.commands.updates.reboots.time.time", lambda: site.machine("m1").wall())
         assert "the next round begins at " in shell.ok("machine", "updates")
         shell.ok("machine", "updates", "--now")
     site.wait(lambda: len(site.events) == 3, 60)

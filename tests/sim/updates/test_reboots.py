@@ -11,11 +11,11 @@ import pytest
 
 from actors.operator.command import Command
 from actors.update import updater
-from fleet.records import DistributionState
-from fleet.records._way_back import WayBack
-from fleet.updates import _backlog, versions
-from fleet.updates._soak import AILING_S
-from fleet.updates.distribution import Selection, is_disruptive
+from argosy_core.rules.records import DistributionState
+from argosy_core.rules.records.way_back import WayBack
+from argosy_core.rules.updates import backlog, versions
+from argosy_core.rules.updates.distribution import Selection, is_disruptive
+from argosy_core.rules.updates.soak import AILING_S
 from kernel.sim import Faults, World
 
 from ..fleet import Fleet, FleetMachine
@@ -48,7 +48,7 @@ class SimDistribution:
         self.has_booted_since_update = True
         self.installed: dict[str, str] = {}
         self._updated: dict[str, str] = {}
-        self.backlog: _backlog.Backlog = {}
+        self.backlog: backlog.Backlog = {}
         self.changes = 0
         self._selected: dict[str, str] = {}
 
@@ -77,7 +77,7 @@ class SimDistribution:
             self.machine.world.call_later(6.0, self.machine.start)
 
     def state(self) -> DistributionState:
-        missing_since, oldest_missing = _backlog.oldest(self.backlog)
+        missing_since, oldest_missing = backlog.oldest(self.backlog)
         return DistributionState(
             name=self.name,
             kernel=self.kernel,
@@ -114,7 +114,7 @@ class SimDistribution:
         self._note_backlog()
 
     def _note_backlog(self) -> None:
-        self.backlog = _backlog.after_search(self.backlog, _versions(self.pending), self.installed, self.machine.wall())
+        self.backlog = backlog.after_search(self.backlog, _versions(self.pending), self.installed, self.machine.wall())
 
     def select(self, allowed: Collection[str] | None) -> Selection:
         kept = [(name, version) for name, seen in self.backlog.items() for version in seen]

@@ -184,8 +184,8 @@ def test_a_rollout_across_more_than_one_version_is_refused(updated, monkeypatch,
     site = updated()
     site.publisher.publish("3.0", 3, argosy="0.14.0", states_argosy=True)
     if judge == "client":  # Hosts of 0.11.0 accept any release.
-        monkeypatch.setattr("cli.commands._release_versions.VERSION", "0.13.0")
-        monkeypatch.setattr("actors.operator.commands.system.release_ceph.running_versions", lambda _: {})
+        monkeypatch.setattr("argosy.cli.commands.updates.release_versions.VERSION", "0.13.0")
+        monkeypatch.setattr("argosy.control.handlers.system.release_checks.running_versions", lambda _: {})
     with in_front_of(site.fleet) as shell:
         refused = shell.run("release", "rollout", "3.0")
     assert refused.exit_code == 1 and "first upgrade to 0.13.0" in refused.output

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fleet.updates._soak import AILING_S, RECOVERY_S, TRIAL_S
-from fleet.updates.rounds import RETURN_S
+from argosy_core.rules.updates.rounds import RETURN_S
+from argosy_core.rules.updates.soak import AILING_S, RECOVERY_S, TRIAL_S
 
 from ..journeys.backups import ADDRESS
 from ..journeys.pool.model import SHOP, STAGING, Pool, Server

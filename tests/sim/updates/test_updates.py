@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from actors.operator.command import Command
 from actors.replica.messages import Propose
 from actors.store_client import to_json
-from fleet.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES
-from fleet.updates import release
+from argosy.drivers import boot
+from argosy_core.rules.records import RELEASES, ROLLOUTS_OF_RELEASES, TRUST, UPDATES
+from argosy_core.rules.updates import release
 from kernel.sim import Faults, World
 from metrics.exporter import Exporter
-from runners import boot
 
 from ..fleet import FleetFailure
 from ..slots import Publisher
@@ -302,7 +302,7 @@ def test_a_drain_that_does_not_finish_is_canceled(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The machine accepts units again before the lock is released; nothing reboots, and it retries later."""
-    from runners.sim.processes import SimHandle
+    from ..ports.processes import SimHandle
 
     stage, publisher = updatable(world, tmp_path)
     original = SimHandle.kill
@@ -477,8 +477,8 @@ def test_an_acknowledged_or_forgotten_failure_blocks_no_machine(world: World, tm
 
 
 def test_keys_that_changed_twice_while_a_machine_was_away_reach_it(world: World, tmp_path: Path) -> None:
-    from fleet.updates import release
-    from runners.slots import artefact
+    from argosy.drivers.slots import artefact
+    from argosy_core.rules.updates import release
 
     stage, publisher = updatable(world, tmp_path)
     publisher.publish("1.0", 1)

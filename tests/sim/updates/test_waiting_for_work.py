@@ -9,17 +9,17 @@ import msgspec
 import pytest
 
 from actors.leader.scheduling.new_jobs import JOB_WAIT_S
-from cli.apps.folder import units_of
-from fleet.troubles.kinds import KINDS
-from fleet.troubles.trouble import Kind
-from fleet.troubles.unpatched import POSTPONED_S
+from argosy.cli.apps.projects.folder import units_of
+from argosy_core.rules.troubles.infrastructure.unpatched import POSTPONED_S
+from argosy_core.rules.troubles.kinds import KINDS
+from argosy_core.rules.troubles.trouble import Kind
 from kernel.sim import Faults, World
-from runners.sim.processes import _Shim
 
-from ...fleet.compose.projects import project
+from ...argosy_core.rules.compose.projects import project
+from ..apps.backups.test_restores import REPOSITORY, Case
 from ..apps.shop import service
 from ..apps.test_depends_on import CHECKED, SHOP, Composed
-from ..apps.test_restores import REPOSITORY, Case
+from ..ports.processes import _Shim
 from ..shell import in_front_of
 from .estate import Estate
 

@@ -15,11 +15,11 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from fleet.figures.values import Disk
-from fleet.updates._soak import RECOVERY_S, TRIAL_S
-from fleet.updates.rounds import RETURN_S
-from runners.backup import scratch
-from runners.images import space
+from argosy.drivers.backup import scratch
+from argosy.drivers.images import space
+from argosy_core.rules.figures.values import Disk
+from argosy_core.rules.updates.rounds import RETURN_S
+from argosy_core.rules.updates.soak import RECOVERY_S, TRIAL_S
 
 from ..journeys.backups import ADDRESS
 from ..journeys.pool import memory

@@ -120,6 +120,6 @@ def unattended(folder: Path, pool: Pool) -> Iterator[Unattended]:
         patch.setattr("actors.update.distribution.LOOK_S", LOOK_S)
         patch.setattr("actors.images.cleaner.CHECK_S", LOOK_S)
         # A lock is dated in the log's time, which does not jump with the clocks, so every holder would seem overdue.
-        patch.setattr("actors.operator.commands.monitoring.troubles._Survey._check_locks", _nothing)
+        patch.setattr("argosy.control.handlers.monitoring.troubles._Survey._check_locks", _nothing)
         user.set_up()
         yield Unattended(user, patch)

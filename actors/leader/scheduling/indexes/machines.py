@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from brain.store import Item
-from fleet.records import ALIVE, MACHINES, key_of, name_in
-from fleet.scheduling.impairments import lacks_engine, lacks_storage
-from fleet.scheduling.placement import Candidate, Placements
+from argosy_core.rules.records import ALIVE, MACHINES, key_of, name_in
+from argosy_core.rules.scheduling.impairments import lacks_engine, lacks_storage
+from argosy_core.rules.scheduling.placement import Candidate, Placements
+from argosy_core.store.store import Item
 
 from ..inventory import Items, candidate
 

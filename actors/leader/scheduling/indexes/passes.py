@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from brain.commands import Operation
-from fleet.records import Move, UnitRecord, VolumeCopy
-from fleet.scheduling.availability import Availability
-from fleet.scheduling.start_order import Instance
+from argosy_core.rules.records import Move, UnitRecord, VolumeCopy
+from argosy_core.rules.scheduling.availability import Availability
+from argosy_core.rules.scheduling.ordering.start_order import Instance
+from argosy_core.store.commands import Operation
 
 from ....stored_units import template_of
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from brain.store import Item
-from fleet.container.host_names import generate
-from fleet.records import PLACES, STATES, StateRecord, key_of
-from fleet.records._sides import name_on_side
-from fleet.scheduling.members import Members, keep
-from fleet.scheduling.placement import Placements
+from argosy_core.rules.container.host_names import generate
+from argosy_core.rules.records import PLACES, STATES, StateRecord, key_of
+from argosy_core.rules.records.sides import name_on_side
+from argosy_core.rules.scheduling.members import Members, keep
+from argosy_core.rules.scheduling.placement import Placements
+from argosy_core.store.store import Item
 
 from ..inventory import Items
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 
-from fleet.records import UnitRecord
-from fleet.scheduling._ties import bound_addresses
-from fleet.scheduling.members import Members, keep
-from fleet.unitfile import parser
-from fleet.unitfile.spec import UnitSpec
-from fleet.volumes.usage import asked_for
+from argosy_core.rules.records import UnitRecord
+from argosy_core.rules.scheduling.members import Members, keep
+from argosy_core.rules.scheduling.ties import bound_addresses
+from argosy_core.rules.unitfile import parser
+from argosy_core.rules.unitfile.spec import UnitSpec
+from argosy_core.rules.volumes.usage import asked_for
 
 from ....stored_units import StoredUnits
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from gateway.v3.messages import STREAMS
-from gateway.v3.request import PATHS
+from argosy.gateway.v3.messages import STREAMS
+from argosy.gateway.v3.request import PATHS
 
 from ....waiting import wait_until
 from ...peers import ALL, ANSWER_S, Background, Peers, b64, create, prefix, text

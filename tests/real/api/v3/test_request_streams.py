@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.v3.encoding import documents
-from gateway.v3.splitter import Splitter
+from argosy.gateway.v3.encoding import documents
+from argosy.gateway.v3.splitter import Splitter
 
 from ....waiting import wait_until
 from ...peers import SOON_S, Background, OpenRequest, Peers, b64, create, text

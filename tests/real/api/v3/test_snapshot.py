@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import json
 
-from brain import snapshot
+from argosy_core.store import snapshot
 
 from ...peers import Peers
 

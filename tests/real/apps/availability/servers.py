@@ -9,7 +9,7 @@ import threading
 from abc import ABC, abstractmethod
 from contextlib import ExitStack, closing
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from .... import docker_compose
 from ....waiting import wait_until

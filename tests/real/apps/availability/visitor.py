@@ -9,7 +9,7 @@ from contextlib import closing
 from enum import IntEnum
 from http.client import HTTPConnection
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ....waiting import wait_until
 from ...network.clients import FAILURES, post

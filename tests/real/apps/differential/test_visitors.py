@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.lab.network import in_network
+from argosy.cli.demo.lab.network import in_network
 
 from ....waiting import PATIENCE_S, wait_until
 from ...network import clients

@@ -17,8 +17,8 @@ from typing import Any
 
 import docker
 
-from cli.demo.lab.network import in_network
-from fleet.troubles.kinds import Check
+from argosy.cli.demo.lab.network import in_network
+from argosy_core.rules.troubles.kinds import Check
 
 from .... import docker_compose
 from ....sim.releases.projects import Visits

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from runners.machine.facts import architecture
+from argosy.drivers.machine.facts import architecture
 
 from ....waiting import wait_until
 from ...cluster import Cluster, port_offset

@@ -6,7 +6,7 @@ import signal
 from functools import partial
 from pathlib import Path
 
-from fleet.unitfile.keys import RESTART
+from argosy_core.rules.unitfile.directives.keys import RESTART
 
 from ....waiting import wait_until
 from ...cluster import Cluster, signal_process

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from cli.main import cli
-from cli.output import screen
+from argosy.cli.main import cli
+from argosy.cli.output import screen
 
 from ...journeys.site import Setting, Site, open_site
 
@@ -103,7 +103,7 @@ class Desk:
             redirect_stderr(stream),
         ):
             patch.setattr(screen, "console", console)
-            patch.setattr("cli.images.docker.present", self.site.own_images)
+            patch.setattr("argosy.cli.images.docker.present", self.site.own_images)
             with pytest.raises(SystemExit) as ended:
                 cli(command.split(), prog_name="argosy")
         output = stream.getvalue()

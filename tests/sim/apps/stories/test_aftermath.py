@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from fleet.apps.failure_logs import FAILURE_LOGS
-from fleet.workloads import LogLine, LogPage
-from runners.sim.processes import SimProcesses
+from argosy_core.rules.apps.releases.failure_logs import FAILURE_LOGS
+from argosy_core.rules.workloads import LogLine, LogPage
 
+from ...ports.processes import SimProcesses
 from .desk import open_desk
 
 

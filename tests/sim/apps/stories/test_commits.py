@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cli.units.origins import commit_of
-from fleet.apps.records import SUBJECT_CHARS_MAX
+from argosy.cli.units.origins import commit_of
+from argosy_core.rules.apps.records import SUBJECT_CHARS_MAX
 
 from ...journeys.backups import ADDRESS
 from .desk import open_desk

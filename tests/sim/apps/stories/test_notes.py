@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cli.files.imports import fill_volumes
-from cli.session import ClientSession
-from fleet.apps.notes import digest_of
+from argosy.cli.files.imports import fill_volumes
+from argosy.cli.session import ClientSession
+from argosy_core.rules.apps.notes import digest_of
 
 from ....mock_session import mock_session
 from .desk import open_desk
@@ -45,7 +45,7 @@ def test_a_start_interval_that_0_8_has_ignored_restarts_nothing(desk, monkeypatc
     check = "    healthcheck: {test: 'true', start_period: 1m}\n"
     desk.edit("  worker:\n", "  worker:\n" + check.replace("1m", "1m, start_interval: 1s"))
     with monkeypatch.context() as patch:
-        patch.setattr("cli.apps.loading.machine_versions", lambda session: {"m1": "0.8.0"})
+        patch.setattr("argosy.cli.apps.deploying.loading.machine_versions", lambda session: {"m1": "0.8.0"})
         assert "start_interval has no effect until" in desk.run("app deploy .")
     assert "nothing to change" in desk.run("app deploy .")
     desk.edit("  web:\n", "  web:\n" + check)
@@ -72,7 +72,7 @@ def test_a_dependency_that_becomes_optional_changes_its_service(desk):
 def test_a_dependency_that_was_optional_with_0_8_waits_for_the_next_change(desk, monkeypatch, line, change):
     desk.edit("depends_on: [db]", OPTIONAL)
     with monkeypatch.context() as patch:
-        patch.setattr("cli.apps.loading.machine_versions", lambda session: {"m1": "0.8.0"})
+        patch.setattr("argosy.cli.apps.deploying.loading.machine_versions", lambda session: {"m1": "0.8.0"})
         desk.run("app deploy .")
     assert "nothing to change" in desk.run("app deploy .")
     desk.edit("  web:\n", f"  web:\n    {line}\n")

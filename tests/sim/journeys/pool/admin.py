@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from fleet.troubles.report import Problem, Report
-from fleet.troubles.survival import Survival
+from argosy_core.rules.troubles.failover.survival import Survival
+from argosy_core.rules.troubles.report import Problem, Report
 from kernel.errors import Exit
 from kernel.sim import Faults, World
-from runners.sim.images import RATE_LIMITED
 
 from ...notify.pager import TOLD_S, Pager
+from ...ports.images import RATE_LIMITED
 from .. import project
 from ..containers import Container
 from ..rules import Rule, check_alarms, require

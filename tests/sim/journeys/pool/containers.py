@@ -7,16 +7,16 @@ from functools import partial
 
 import pytest
 
-from fleet.container.arguments import ContainerRun
-from fleet.files.layout import Done, Found
-from fleet.files.written import Written
-from fleet.records.machines import Devices
-from fleet.workloads import Empty, Event, Failed, HealthChanged, Inside, Process, Started
-from runners.sim.processes import SimContainers, SimHandle
+from argosy_core.rules.container.arguments import ContainerRun
+from argosy_core.rules.files.layout import Done, Found
+from argosy_core.rules.files.written import Written
+from argosy_core.rules.records.machines import Devices
+from argosy_core.rules.workloads import Empty, Event, Failed, HealthChanged, Inside, Process, Started
 
 from ...apps.shop import exit_with
 from ...fleet import Fleet
 from ...folders import SimFolders
+from ...ports.processes import SimContainers, SimHandle
 from ..containers import REPLICATED, Container, Containers
 from ..project import ROWS
 from ..rules import Rule, require

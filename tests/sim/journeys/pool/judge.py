@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from fleet.ingress.records import UNIT as INGRESS
+from argosy_core.rules.ingress.records import UNIT as INGRESS
 
 from .. import visitors
 from ..containers import Container

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from signal import SIGKILL
 
-from fleet.figures.port import Measurement, Target
-from fleet.figures.series import Grid, Subject
-from fleet.figures.values import Disk, MachineFigures, UnitFigures
-from fleet.workloads import Ended
+from argosy_core.rules.figures.port import Measurement, Target
+from argosy_core.rules.figures.series import Grid, Subject
+from argosy_core.rules.figures.values import Disk, MachineFigures, UnitFigures
+from argosy_core.rules.workloads import Ended
 from kernel.errors import Failed
 from kernel.sim import SimMachine, World
 

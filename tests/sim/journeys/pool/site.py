@@ -11,16 +11,16 @@ from typing import Any
 import pytest
 
 from actors.replica.messages import ReplicaError
-from brain.raft import Settings
-from cli.failover import only_reads
-from fleet.images.port import LocalImage
-from fleet.notify.port import Outcome
+from argosy.cli.failover import only_reads
+from argosy_core.rules.images.port import LocalImage
+from argosy_core.rules.notify.port import Outcome
+from argosy_core.store.raft import Settings
 from kernel.sim import World
-from runners.sim.images import RATE_LIMITED, SimRegistry
 from transport.client import UnansweredError
 
 from ...fleet import Fleet, FleetMachine
 from ...notify import senders
+from ...ports.images import RATE_LIMITED, SimRegistry
 from ...updates.test_reboots import SimDistribution
 from ..project import ROWS
 from ..site import Setting, Site, has_ended

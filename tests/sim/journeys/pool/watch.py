@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 
 from actors.leader.scheduling.inventory import moves_of
-from fleet.records import MOVES, PLACES, key_of
-from fleet.records.units import Move, Sequel
+from argosy_core.rules.records import MOVES, PLACES, key_of
+from argosy_core.rules.records.units import Move, Sequel
 
 from ..containers import Container
 from ..rules import Rule, require

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import Self
 
-from fleet.records import VOLUME_OPERATIONS, VolumeOperation
+from argosy_core.rules.records import VOLUME_OPERATIONS, VolumeOperation
 
 from ...notify.pager import TOLD_S
 from ..model import Model

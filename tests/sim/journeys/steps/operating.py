@@ -6,7 +6,7 @@ import re
 from random import Random
 from typing import Self
 
-from fleet.notify.damping import END_S
+from argosy_core.rules.notify.damping import END_S
 
 from ..backups import ADDRESS
 from ..model import Model

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from runners.sim.images import RATE_LIMITED
-
+from ....ports.images import RATE_LIMITED
 from ...rules import Rule, require
 from ..admin import RECOVERY_S, Admin
 from ..model import OFFICE, SEARCH, SHOP, PoolModel

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from brain.store import prefix_end
-from fleet.ingress.records import SERVING
-from fleet.notify.damping import END_S, GROUP_S, PAUSE_S
-from fleet.troubles.survival import ObstacleKind
+from argosy_core.rules.ingress.records import SERVING
+from argosy_core.rules.notify.damping import END_S, GROUP_S, PAUSE_S
+from argosy_core.rules.troubles.failover.survival import ObstacleKind
+from argosy_core.store.store import prefix_end
 
 from ...rules import Rule, require
 from ..admin import Admin

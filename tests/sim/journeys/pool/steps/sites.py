@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Literal
 
-from fleet.cluster.voters import REPLACE_S
-from fleet.troubles.survival import ObstacleKind
+from argosy_core.rules.cluster.voters import REPLACE_S
+from argosy_core.rules.troubles.failover.survival import ObstacleKind
 
 from ...rules import Rule, require
 from ..admin import RECOVERY_S, Admin

@@ -6,9 +6,9 @@ from typing import Literal
 
 import pytest
 
-from fleet.troubles.kinds import KINDS
-from fleet.troubles.trouble import Kind
-from fleet.updates import rounds
+from argosy_core.rules.troubles.kinds import KINDS
+from argosy_core.rules.troubles.trouble import Kind
+from argosy_core.rules.updates import rounds
 
 from ...rules import Rule, require
 from ..admin import Admin

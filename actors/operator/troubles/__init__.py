@@ -1,1 +1,0 @@
-"""Finds a cluster's troubles: applies the rules of ``fleet/troubles/`` to what a voter knows."""

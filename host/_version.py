@@ -1,8 +1,0 @@
-"""The version that a host reports."""
-
-import os
-
-from fleet import version
-
-#: That of the release in the running slot, or else the installed one.
-VERSION = os.environ.get("ARGOSY_RELEASE") or version.VERSION

@@ -1,0 +1,52 @@
+"""A release states its Argosy, and a launcher starts only what is made for its Python."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+
+import pytest
+
+from argosy.drivers import boot
+from argosy_core.rules.updates import version_change
+from argosy_core.rules.version import VERSION
+from kernel.ports.boot_record import BootRecord, SlotImage
+
+from .test_contents import PACKAGES, build, write
+
+ALONE = {boot.VERSION_FILE: f'VERSION = "{VERSION}"\n'}
+
+
+def test_a_tree_with_only_argosy_needs_the_python_of_its_package(tmp_path):
+    manifest = build(write(tmp_path / "tree", ALONE)).manifest
+    running = {"m1": "0.11.0", "m2": VERSION, "m3": "0.11.0"}
+    refusal = version_change.refusal(manifest, running, ["m1", "m2"])
+    assert "needs Python 3.15" in refusal and "on m1 (0.11.0); first install the package" in refusal
+    assert not version_change.refusal(manifest, running, ["m2"])
+
+
+@pytest.mark.skipif(not shutil.which("mksquashfs"), reason="apt-get install squashfs-tools")
+def test_so_does_a_file_system_with_only_argosy(tmp_path):
+    image = tmp_path / "image.squashfs"
+    subprocess.run(["mksquashfs", write(tmp_path / "tree", ALONE), image, "-quiet"], check=True)
+    assert "needs Python 3.15" in version_change.refusal(build(image).manifest, {"m1": "0.11.0"}, ["m1"])
+
+
+def test_a_whole_system_brings_its_python_but_keeps_to_the_window(tmp_path):
+    manifest = build(write(tmp_path / "tree", {PACKAGES: f"argosy\t{VERSION}\n"})).manifest
+    assert not version_change.refusal(manifest, {"m1": "0.11.0"}, ["m1"])
+    assert "first upgrade to 0.11.0" in version_change.refusal(manifest, {"m1": "0.11.0", "m2": "0.10.0"}, ["m1"])
+
+
+@pytest.mark.parametrize(("version", "started"), [("0.11.0", ""), (VERSION, "B")])
+def test_a_new_package_replaces_the_slots_that_were_made_for_another_python(tmp_path, monkeypatch, version, started):
+    folder = tmp_path / "slots"
+    for slot in boot.SLOTS:
+        write(folder / slot, {boot.VERSION_FILE: f'VERSION = "{version}"\n'})
+    slots = {"A": SlotImage("ok", "1.0", 1, "11" * 32), "B": SlotImage("ok", "2.0", 2, "22" * 32)}
+    boot.save(folder, BootRecord(active="B", slots=slots))
+    seen = []
+    monkeypatch.setattr(boot.signal, "signal", lambda *_: None)
+    monkeypatch.setattr(boot.Launcher, "_run_host", lambda _, slot, record: seen.append(slot) or 0)
+    assert boot.Launcher(tmp_path, ["start"]).run() == 0
+    assert seen == [started] and boot.load(folder).active == started

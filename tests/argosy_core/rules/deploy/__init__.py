@@ -1,0 +1,1 @@
+"""Tests of ``argosy_core/rules/deploy/``."""
