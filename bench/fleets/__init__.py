@@ -1,0 +1,1 @@
+"""The rows on large fleets, and the hollow machines with which one computer imitates them."""

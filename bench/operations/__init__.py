@@ -1,0 +1,1 @@
+"""The rows on backups, rehearsals, installations and updates."""

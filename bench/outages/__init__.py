@@ -1,0 +1,1 @@
+"""The rows on machines that stall, lose their power or are disturbed otherwise."""

@@ -1,0 +1,1 @@
+"""The rows on the store and its APIs, mostly beside etcd."""

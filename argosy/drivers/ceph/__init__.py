@@ -1,1 +1,8 @@
-"""Everything that knows Ceph: its servers, and the clients that mount replicated volumes."""
+"""The drivers of Ceph, which stores replicated volumes.
+
+``servers/`` runs the Ceph daemons of this machine, and ``clients/`` mounts volumes for its units. Both send their
+requests through ``helper.py`` to a process that runs ``bindings/``. The host process never loads Ceph's bindings
+itself, because they belong to the system's Python and their calls cannot be interrupted. The clients and servers
+are loaded at their first use, so a cluster without replicated storage does not pay for them. Read ``helper.py``
+first. The reasons for the design are in docs/decisions/storage.md.
+"""

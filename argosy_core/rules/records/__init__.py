@@ -1,8 +1,10 @@
 """What Argosy stores below ``/_argosy/``: the keys, and a type for the value of each.
 
-Records are JSON.  Hosts of the previous version read what this one writes, and the reverse: a field
-with a default may be missing in what is stored, a field that nobody here knows is passed over, and
-the stored name of a field never changes, though its name in the code may.
+Records are JSON. Hosts of the previous version read what this one writes, and the reverse: a field with a default
+may be missing in what is stored, a field that nobody here knows is passed over, and the stored name of a field
+never changes, though its name in the code may. ``base.py`` encodes them so that equal records have equal bytes.
+This folder has the core records, and each feature's folder defines its own. Read ``keys.py`` first, and then
+``units.py``, which follows a unit from its file to its placement and its state.
 """
 
 from .base import Record, dump_list

@@ -1,4 +1,9 @@
 """The commands that plan, begin and carry out the retirement of a machine.
 
-Start reading at ``steps.py``; docs/decisions/hosts.md#the-leader-retires-a-machine explains the design.
+A retirement moves everything off a working machine, and then removes it from the cluster. ``planning.py`` makes the
+plan, and ``api.py`` begins the retirement. The leader then takes one step after the other: it moves units and local
+volumes (``workloads.py``), visitors (``traffic.py``), copies of storage and images (``copies.py``), and the vote
+(``vote.py``). Each part answers from the cluster's present state whether it is finished. So any step can be
+repeated, also by a new leader, and the machine is removed only when all parts agree at once. Start reading at
+``steps.py``; docs/decisions/hosts.md#the-leader-retires-a-machine explains the design.
 """

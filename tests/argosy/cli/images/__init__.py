@@ -1,0 +1,1 @@
+"""Tests of how the client builds, reads and sends images."""

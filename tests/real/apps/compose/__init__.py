@@ -1,0 +1,1 @@
+"""On real hosts, the settings of a Compose file mean what they mean under Docker Compose."""

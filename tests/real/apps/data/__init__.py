@@ -1,0 +1,1 @@
+"""The volumes, files and backups of applications, on real hosts."""

@@ -1,0 +1,1 @@
+"""Backups and restores of applications, in the simulator."""

@@ -1,0 +1,1 @@
+"""What applications cost a voter as a simulated cluster grows."""

@@ -1,0 +1,1 @@
+"""What deployments and moves do to the data of applications, in the simulator."""

@@ -1,0 +1,1 @@
+"""How the services and jobs of an application start, are replaced and end, in the simulator."""
