@@ -1,6 +1,6 @@
 # `make demo` shows what Argosy does, `make test` proves it.  CONTRIBUTING.md explains the other targets.
 
-PACKAGES := actors argosy brain cli fleet gateway host kernel metrics runners transport
+PACKAGES := actors argosy argosy_core kernel metrics transport
 PYTHON_VERSION := $(shell cat .python-version)
 PYTHON ?= python$(PYTHON_VERSION)
 VENV := .venv
@@ -169,7 +169,7 @@ compiled: $(WHEEL)
 	find $(COMPILED) -mindepth 1 -maxdepth 1 ! -name .venv -exec rm -rf {} +
 	tar -c --exclude=__pycache__ --anchored --exclude=dist --exclude=build * .ci .gitignore .python-version | tar -x -C $(COMPILED)
 	$(PYTHON) -m zipfile -e dist/*.whl $(COMPILED)
-	rm -r $(COMPILED)/*.dist-info $(COMPILED)/cli/example_files $(COMPILED)/cli/deploy_files $(COMPILED)/cli/vendor_files $(COMPILED)/bench/results
+	rm -r $(COMPILED)/*.dist-info $(COMPILED)/argosy/cli/*_files $(COMPILED)/bench/results
 	ln -s $(CURDIR)/bench/results $(COMPILED)/bench/results
 	ln -s $(CURDIR)/.git $(COMPILED)/.git
 	$(MAKE) -C $(COMPILED) $(INSTALLED_TEST)

@@ -1,4 +1,4 @@
-"""A build hook that adds the examples, the parts of the Debian package and plotly.js, below the package ``cli``.
+"""A build hook that adds the examples, the parts of the Debian package and plotly.js, below ``argosy/cli``.
 
 The option ``force-include`` would also copy the checkout's files into editable installations, and take those that git
 ignores.
@@ -13,14 +13,14 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 FROM_CHECKOUT = {
-    "examples": "cli/example_files",
-    "deploy/debian": "cli/deploy_files/debian",
-    "deploy/argosy.service": "cli/deploy_files/argosy.service",
+    "examples": "argosy/cli/example_files",
+    "deploy/debian": "argosy/cli/deploy_files/debian",
+    "deploy/argosy.service": "argosy/cli/deploy_files/argosy.service",
 }
 #: The package plotly is many times as large as its script, so only the build requires it.
 FROM_PLOTLY = {
-    "plotly/package_data/plotly.min.js": "cli/vendor_files/plotly.js",
-    "plotly-{version}.dist-info/licenses/LICENSE.txt": "cli/vendor_files/plotly.LICENSE.txt",
+    "plotly/package_data/plotly.min.js": "argosy/cli/vendor_files/plotly.js",
+    "plotly-{version}.dist-info/licenses/LICENSE.txt": "argosy/cli/vendor_files/plotly.LICENSE.txt",
 }
 
 

@@ -1,6 +1,8 @@
 """Operate an Argosy cluster from Python; start with :func:`connect`.
 
-Names are loaded on first use, because the installed commands also start in this package.
+Only the names in ``__all__`` are public. The folders of this package make up the program, and each imports only those
+before it: ``drivers/``, ``control/``, ``gateway/``, ``host/`` and ``cli/``. Names are loaded on first use, because
+shims, fences and the launcher also import this file, and they may use only the standard library.
 """
 
 TYPE_CHECKING = False

@@ -1,26 +1,23 @@
-"""Tells Argosy's top-level packages from a user's modules of the same names."""
+"""Argosy's top-level packages, and how they are told from a user's modules of the same names."""
 
 import os
 import sys
 from importlib.machinery import ModuleSpec, PathFinder
 lazy from importlib.util import find_spec
 
+#: The folder that holds the packages: that of an installation, a slot or a checkout.
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-PACKAGES = ("actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
+PACKAGES = ("actors", "argosy", "argosy_core", "kernel", "metrics", "transport")
 
 
 class _Finder:
-    def __init__(self, root: str) -> None:
-        self._root = root
-
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        return PathFinder.find_spec(name, [self._root]) if name in PACKAGES else None
+        return PathFinder.find_spec(name, [ROOT]) if name in PACKAGES else None
 
 
 def prefer_own() -> None:
-    """Import the packages from the first whole copy of Argosy in ``sys.path``, which may be that of a slot."""
-    copies = (folder for folder in sys.path if os.path.isfile(os.path.join(folder, "actors", "raft_peer.py")))
-    sys.meta_path.insert(0, _Finder(next(copies, ROOT)))
+    """Import the packages from the copy of Argosy that this file belongs to, whatever comes first in ``sys.path``."""
+    sys.meta_path.insert(0, _Finder())
 
 
 def refuse_shadows() -> None:

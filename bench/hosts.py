@@ -55,16 +55,7 @@ class ArgosyCluster:
             for config in self.folder.glob("m*/host.toml"):
                 config.write_text(f'engine = "{self._engine}"\n' + config.read_text())
         options = flags(machines=str(self.machines), dir=str(self.folder), port_offset=str(self.offset))
-        command = [
-            python_for(self._source),
-            "-m",
-            "argosy.cli.main",
-            "up",
-            "--no-default",
-            *options,
-            *self._slots,
-            *self._store,
-        ]
+        command = [python_for(self._source), "-m", "argosy", "up", "--no-default", *options, *self._slots, *self._store]
         self._process = begin(command, self.folder / "bench-up.log", "SIGTERM", PYTHONPATH=str(self._source))
         until("the context of the cluster", (self.folder / "context.toml").exists)
         self.await_whole()

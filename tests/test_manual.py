@@ -16,7 +16,7 @@ import pytest
 from argosy_core.rules.version import VERSION
 from docs.generate_reference import OptionTables, anchor, descriptions, options_once, pages, prose, table
 
-from .test_tidy import ROOT
+from .test_tidy import PACKAGES, ROOT
 
 PAGES = sorted(
     [*ROOT.glob("*.md"), ROOT / "bench" / "README.md", ROOT / "tests" / "README.md"]
@@ -202,8 +202,7 @@ def contains_message(source: str, message: str) -> bool:
 
 
 def test_the_messages_in_troubleshooting_tables_exist() -> None:
-    packages = ("cli", "actors", "fleet", "runners", "host", "brain", "gateway", "kernel", "transport")
-    sources = [path.read_text() for package in packages for path in sorted((ROOT / package).rglob("*.py"))]
+    sources = [path.read_text() for package in PACKAGES for path in sorted((ROOT / package).rglob("*.py"))]
     quoted = [(page.name, message) for page in PAGES for message in quoted_messages(page)]
     missing = [
         (name, message) for name, message in quoted if not any(contains_message(source, message) for source in sources)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from importlib import metadata
@@ -14,54 +15,68 @@ import pytest
 #: On one worker, which reads the files once.
 pytestmark = pytest.mark.xdist_group("tidy")
 ROOT = Path(__file__).resolve().parent.parent
-#: Each package may import the packages listed for it; see docs/internals/architecture.md.
-PACKAGES: dict[str, set[str]] = {
+PACKAGES = ("metrics", "kernel", "transport", "argosy_core", "actors", "argosy")
+_FRAMEWORK = {"metrics", "kernel", "transport"}
+_BELOW_ARGOSY = {*_FRAMEWORK, "argosy_core.store", "argosy_core.rules", "actors"}
+#: Each layer may import the layers listed for it; see docs/internals/architecture.md.
+LAYERS: dict[str, set[str]] = {
     "metrics": set(),
     "kernel": {"metrics"},
-    "brain": {"kernel"},
-    "fleet": {"kernel"},
     "transport": {"kernel", "metrics"},
-    "runners": {"fleet", "kernel", "metrics"},
-    "actors": {"brain", "fleet", "runners", "transport", "kernel", "metrics"},
-    "gateway": {"actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
-    "host": {"gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
-    "argosy": {"cli", "actors", "runners", "transport", "kernel"},
-    "cli": {"host", "gateway", "actors", "brain", "fleet", "runners", "transport", "kernel", "metrics"},
+    "argosy_core.store": {"kernel"},
+    "argosy_core.rules": {"kernel"},
+    "actors": _BELOW_ARGOSY,
+    "argosy.packages": set(),
+    "argosy.drivers": {"argosy.packages", "argosy_core.rules", "kernel", "metrics"},
+    "argosy.control": _BELOW_ARGOSY,
+    "argosy.gateway": {*_BELOW_ARGOSY, "argosy.drivers", "argosy.control"},
+    "argosy.host": {*_BELOW_ARGOSY, "argosy.drivers", "argosy.control", "argosy.gateway"},
+    "argosy.cli": {
+        *_BELOW_ARGOSY,
+        "argosy.packages",
+        "argosy.drivers",
+        "argosy.control",
+        "argosy.gateway",
+        "argosy.host",
+    },
+    # The public API and the entry points.
+    "argosy": {"argosy.packages", "argosy.cli", "argosy.drivers", "actors", "transport", "kernel"},
 }
 #: What actors say to each other.  All of ``actors/`` may import these modules, which import only each other.
-PROTOCOL = re.compile(r"actors\.((?!agent)\w+\.messages|blobs\.pieces|operator\.(command|arguments|verb|verbs\.\w+))")
+PROTOCOL = re.compile(
+    r"actors\.((?!agent)\w+\.messages|blobs\.pieces|operator\.(command|arguments|verb|verbs\.[\w.]+))"
+)
 #: The folders and modules of ``actors/``, from the bottom.  Each may import those before it.
 FLOORS = """
     protocol ports pace unit_keys volume_pauses backups.listings
     replica raft_peer store_client
     record_index stored_geography stored_units stored_verdicts stored_versions fleet_indexes
-    secret_keys backups.repositories notify_urls lock_manager events blobs _volume_steps volume_worker agent images local
+    secret_keys backups.repositories notify_urls lock_manager events blobs volume_steps volume_worker agent images local
     backups.errors leader network ingress storage standby
     unit unit_manager machine figures update
-    operator
-    rehearsals
-    _store_actors host_actors stand_in
 """.split()
-#: The same for ``actors/operator/``.  The floors, which docs/internals/architecture.md explains, are set apart.
-OPERATOR_FLOORS = """
-    protocol first_versions seen unknown_arguments access refusals audit fleet_mirror clone_guard call hold
+#: The same for ``argosy/control/``.  The floors, which docs/internals/architecture.md explains, are set apart.
+CONTROL_FLOORS = """
+    first_versions seen unknown_arguments access refusals audit fleet_mirror clone_guard call hold
 
-    fleet_view locations conditions deploying reboot_deadlines _marked_units route_index secret_users service_counts
-    named_identity misplaced _accepted_advice _start_order _state completion unit_index
+    fleet_view locations conditions deploying reboot_deadlines marked_units route_index secret_users service_counts
+    named_identity misplaced accepted_advice start_order state completion unit_index
 
-    troubles rights _output_rights route_rights app_rights write_rights
+    troubles rights output_rights route_rights app_rights write_rights
 
-    _changes
+    changes
 
-    commands.names commands.kv commands.security commands.system commands.image commands.blobs commands.traffic
-    commands.unit commands.deployment commands.volume commands.machine commands.app
+    handlers.names handlers.kv handlers.security handlers.system handlers.image handlers.blobs handlers.traffic
+    handlers.unit handlers.deployment handlers.volume handlers.machine handlers.app
 
-    commands.backup commands.clones commands.retirement commands.monitoring commands.settings
+    handlers.backup handlers.clones handlers.retirement handlers.monitoring handlers.settings
 
     table control agent_control
+
+    rehearsals
 """.split()
 #: The same for the folders of ``argosy_core/rules/``.
-FLEET_FLOORS = """
+RULES_FLOORS = """
     records unitfile images network cluster ingress storage reach steering volumes container deploy updates figures
     scheduling monitoring files apps backups standby troubles retirement notify events settings rebuild compose
 """.split()
@@ -84,8 +99,16 @@ KNOWN_TO_CORE = {
     "kernel.ports.backups",
 }
 OUTSIDE = {"time", "random", "socket", "os", "threading", "asyncio", "subprocess", "secrets", "uuid"}
-#: Packages without a clock, a socket or a random source; time comes through ports.
-PURE = {"brain": set[str](), "fleet": set[str](), "actors": set[str]()}
+#: The code that runs in actors, and also in the simulator.
+ACTORS = (
+    "actors",
+    "argosy/control",
+    "argosy/host/host_actors.py",
+    "argosy/host/store_actors.py",
+    "argosy/host/stand_in",
+)
+#: What has no clock, no socket and no random source; time comes through ports.
+PURE = ("argosy_core", *ACTORS)
 #: Modules of ``kernel`` that are the real implementation of a port.
 ADAPTERS = {
     "kernel/util/atomic_file.py",
@@ -99,31 +122,29 @@ ADAPTERS = {
     "kernel/util/unix_http.py",
 }
 PURE_KERNEL = {
-    "backoff",
-    "backups",
-    "boot_record",
-    "cbor",
-    "documents",
-    "errors",
-    "escapes",
-    "findings",
-    "host_port",
-    "one_line",
-    "replicated",
-    "slot_contents",
-    "text",
-    "warm_copies",
+    *(f"kernel.ports.{name}" for name in "backups boot_record findings replicated slot_contents warm_copies".split()),
+    *(f"kernel.util.{name}" for name in "backoff cbor documents escapes host_port one_line text".split()),
+    "kernel.errors",
 }
 #: The names of variables and functions that are booleans by convention.
 CONDITION_NAME = re.compile(r"_?(is|has|can|may|must|no|with)_\w+|bool|any|all|isinstance|startswith|endswith")
+FOLDER_FILES_MAX = 40
 LINES_MAX = 1000
 FUNCTION_LINES_MAX = 90
 TEST_LINES_MAX = 800
 
 
 @cache
-def modules(package: str) -> list[tuple[Path, ast.Module]]:
-    return [(path, ast.parse(path.read_text())) for path in sorted((ROOT / package).rglob("*.py"))]
+def modules(place: str) -> list[tuple[Path, ast.Module]]:
+    """Return the modules of a package, a folder or a file."""
+    paths = [ROOT / place] if place.endswith(".py") else sorted((ROOT / place).rglob("*.py"))
+    assert paths, place
+    return [(path, _parsed(path)) for path in paths]
+
+
+@cache
+def _parsed(path: Path) -> ast.Module:
+    return ast.parse(path.read_text())
 
 
 @cache
@@ -139,12 +160,26 @@ def imported(tree: ast.Module) -> Iterator[str]:
             yield node.module.split(".")[0]
 
 
+def layer_of(module: str) -> str:
+    """Return the innermost layer that a module belongs to, or an empty string."""
+    return max((layer for layer in LAYERS if f"{module}.".startswith(f"{layer}.")), key=len, default="")
+
+
 @pytest.mark.parametrize("package", sorted(PACKAGES))
 def test_imports_go_one_way(package: str) -> None:
-    """cli -> host -> gateway -> actors -> {brain, runners, transport} -> fleet -> kernel -> metrics."""
-    for path, tree in modules(package):
-        foreign = {name for name in imported(tree) if name in PACKAGES and name != package}
-        assert foreign <= PACKAGES[package], f"{path.relative_to(ROOT)} imports {foreign - PACKAGES[package]}"
+    files = files_by_name([source for name in PACKAGES for source in modules(name)])
+    for name, (path, tree) in files_by_name(modules(package)).items():
+        layer = layer_of(name)
+        used = {layer_of(module) for module in imports_of(path, tree) if module in files} | {"tests"} & set(
+            imported(tree)
+        )
+        assert used - {layer} <= LAYERS[layer], f"{name} imports {used - {layer} - LAYERS[layer]}"
+
+
+def test_a_folder_can_be_taken_in_at_a_glance() -> None:
+    """Split a larger one by subject."""
+    files = Counter(path.parent for place in (*PACKAGES, "tests", "bench") for path in (ROOT / place).rglob("*.py"))
+    assert {folder: count for folder, count in files.items() if count > FOLDER_FILES_MAX} == {}
 
 
 def imported_modules(path: Path, tree: ast.Module) -> Iterator[str]:
@@ -209,12 +244,12 @@ def upward_imports(package: str, floors: list[str], sources: list[tuple[Path, as
 
 @pytest.mark.parametrize(
     ("package", "floors"),
-    [("actors", FLOORS), ("actors.operator", OPERATOR_FLOORS), ("actors.leader", LEADER_FLOORS)],
-    ids=["actors", "operator", "leader"],
+    [("actors", FLOORS), ("argosy.control", CONTROL_FLOORS), ("actors.leader", LEADER_FLOORS)],
+    ids=["actors", "control", "leader"],
 )
 def test_the_folders_of_actors_import_only_from_lower_floors(package: str, floors: list[str]) -> None:
     """If an import runs upwards, move what it takes to a lower floor."""
-    upward = upward_imports(package, floors, modules("actors"))
+    upward = upward_imports(package, floors, modules(package.replace(".", "/")))
     assert not upward, "\n".join(upward)
 
 
@@ -225,11 +260,11 @@ def test_an_upward_import_is_noticed_in_a_function_and_through_a_package(stateme
     assert upward_imports("actors", ["low", "high"], sources)
 
 
-def test_the_folders_of_fleet_import_only_from_lower_floors() -> None:
+def test_the_folders_of_rules_import_only_from_lower_floors() -> None:
     """What a module directly in ``argosy_core/rules/`` imports counts for the folders that use it."""
-    files = files_by_name(modules("fleet"))
-    loose = {name for name, (path, _) in files.items() if path.parent.name == "fleet"}
-    floor = {name: floor_of(name, "fleet", FLEET_FLOORS) for name in files.keys() - loose}
+    files = files_by_name(modules("argosy_core/rules"))
+    loose = {name for name, (path, _) in files.items() if path.parent.name == "rules"}
+    floor = {name: floor_of(name, "argosy_core.rules", RULES_FLOORS) for name in files.keys() - loose}
     upward = [
         f"{name} imports {used} through {importer}"
         for name in floor
@@ -266,19 +301,16 @@ def test_no_modules_import_each_other() -> None:
     assert not graph, f"an import cycle is among {sorted(graph)}"
 
 
-@pytest.mark.parametrize("package", ["brain", "fleet"])
-def test_pure_packages_import_only_pure_modules_of_the_kernel(package: str) -> None:
+def test_the_core_imports_only_pure_modules_of_the_kernel() -> None:
     """No actors in the pure core."""
-    for path, tree in modules(package):
-        for node in nodes(tree):
-            if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("kernel"):
-                modules_taken = {node.module} if node.module != "kernel" else {f"kernel.{a.name}" for a in node.names}
-                assert {name.removeprefix("kernel.") for name in modules_taken} <= PURE_KERNEL, path
+    kernel = files_by_name(modules("kernel")).keys()
+    for path, tree in modules("argosy_core"):
+        assert kernel & imports_of(path, tree) <= PURE_KERNEL, path
 
 
 @pytest.mark.parametrize("package", sorted(PURE))
 def test_pure_packages_do_no_io(package: str) -> None:
-    """The store, the fleet and the actors get time, randomness, disk and network from their ports."""
+    """The store, the rules and the actors get time, randomness, disk and network from their ports."""
     for path, tree in modules(package):
         outside = set(imported(tree)) & OUTSIDE
         assert not outside, f"{path.relative_to(ROOT)} imports {outside}"
@@ -313,7 +345,7 @@ def silent_handlers(tree: ast.Module) -> Iterator[int]:
 
 
 def test_no_actor_swallows_a_defect() -> None:
-    silent = [f"{path}:{line}" for path, tree in modules("actors") for line in silent_handlers(tree)]
+    silent = [f"{path}:{line}" for place in ACTORS for path, tree in modules(place) for line in silent_handlers(tree)]
     assert not silent, "begin these with report_if_defect(error), or use suppress_and_report() of kernel/defects.py"
 
 
@@ -432,14 +464,8 @@ def test_no_file_is_unused() -> None:
         "argosy.drivers.notify.__main__",
         "argosy.drivers.resolver.__main__",
         "argosy.drivers.steering.__main__",
-        "tests.sim.ports.names",
         "argosy.drivers.systemd.__main__",
         "argosy.drivers.container_guard",
-        "tests.sim.ports.network",
-        "tests.sim.ports.pauses",
-        "tests.sim.ports.processes",
-        "tests.sim.ports.replicated",
-        "tests.sim.ports.volumes",
         "kernel.sim",
     }
     names: set[str] = set()
@@ -464,7 +490,7 @@ def test_no_file_is_unused() -> None:
 
 def test_message_numbers_are_unique_and_stable() -> None:
     """What crosses hosts has a number that is never given to another type."""
-    import argosy.gateway.relay  # noqa: F401
+    import argosy.gateway.relay
     import argosy.host.host_actors  # noqa: F401 - these two register everything
     from transport.codec import _by_number
 

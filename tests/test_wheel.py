@@ -35,9 +35,9 @@ def test_the_wheel_runs_without_the_checkout(wheel: Path, tmp_path: Path) -> Non
     """Unpacked elsewhere, the command line answers and the shim is there."""
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(tmp_path)
-    assert (tmp_path / "runners" / "shim" / "__main__.py").exists()
+    assert (tmp_path / "argosy/drivers/shim/__main__.py").exists()
     page = [path.relative_to(FOLDER) for path in FOLDER.rglob("*.*")]
-    assert Path("index.html") in page and all((tmp_path / "gateway" / "page" / name).exists() for name in page)
+    assert Path("index.html") in page and all((tmp_path / "argosy/gateway/page" / name).exists() for name in page)
     code = (
         f"import sys; sys.path.insert(0, {str(tmp_path)!r}); import argosy.cli.main as m\n"
         "for load in m.COMMANDS.values(): load()\n"
@@ -63,4 +63,4 @@ def test_the_wheel_brings_the_script_for_graphs_and_does_not_require_plotly(whee
 
 def test_a_package_that_is_assembled_from_this_installation_has_the_script_for_graphs() -> None:
     program = package.runnable(package.own_program(), "amd64")
-    assert program.keys() >= {*libraries.SCRIPTS.values(), "cli/vendor_files/plotly.LICENSE.txt"}
+    assert program.keys() >= {*libraries.SCRIPTS.values(), "argosy/cli/vendor_files/plotly.LICENSE.txt"}

@@ -16,7 +16,7 @@ from .test_tidy import PACKAGES, ROOT, modules, nodes
 #: On the worker that has read the files already.
 pytestmark = pytest.mark.xdist_group("tidy")
 #: These folders drive other programs, and must read their output.
-DRIVERS = ("runners/", "argosy/cli/provision/", "argosy/cli/demo/")
+DRIVERS = ("argosy/drivers/", "argosy/cli/provision/", "argosy/cli/demo/")
 #: The functions that may look into a message, each with the reason.
 ALLOWED = {
     "argosy_core/rules/causes.py:cause_of_old_message": "a record of a host before 0.6.0",

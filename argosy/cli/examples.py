@@ -14,7 +14,7 @@ def folder() -> Path:
     """Where the examples are: inside this package if it comes from a wheel, else at the top of the source tree."""
     package = Path(__file__).resolve().parent
     shipped = package / "example_files"
-    return shipped if shipped.is_dir() else package.parent / "examples"
+    return shipped if shipped.is_dir() else package.parents[1] / "examples"
 
 
 @click.command()

@@ -21,7 +21,7 @@ from click.shell_completion import (
     split_arg_string,
 )
 
-from .usage import summaries as summaries_module
+from .usage import summaries
 
 #: Set by the script: the line up to the cursor, and the part of its last word that bash will replace.
 _LINE = "ARGOSY_COMPLETE_LINE"
@@ -53,10 +53,10 @@ class _StoredNames(ShellComplete):
 
     def get_completions(self, args: list[str], incomplete: str) -> list[CompletionItem[str]]:
         """Return the words that can follow ``args`` and begin with ``incomplete``."""
-        summaries = summaries_module.commands_of(args)
-        if not summaries or incomplete.startswith("-"):
+        commands = summaries.commands_of(args)
+        if not commands or incomplete.startswith("-"):
             return super().get_completions(args, incomplete)
-        return [CompletionItem(name, help=text) for name, text in summaries.items() if name.startswith(incomplete)]
+        return [CompletionItem(name, help=text) for name, text in commands.items() if name.startswith(incomplete)]
 
 
 class _Zsh(_StoredNames, ZshComplete):

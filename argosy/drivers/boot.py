@@ -33,7 +33,9 @@ IMAGE = "image"
 #: Its mount options, and the timeout of mounting in seconds.
 MOUNT_OPTIONS = "ro,nodev,nosuid"
 MOUNT_S = 60.0
-#: The file that states the version of a slot that holds only Argosy.
+#: A slot that holds only Argosy is started by this module, and states its version in this file; see
+#: ``slots/entry_files.py``.
+ENTRY_MODULE = "cli.main"
 VERSION_FILE = "fleet/version.py"
 
 
@@ -105,7 +107,7 @@ def mount(folder: Path, slot: str, record: BootRecord) -> None:
 
 
 def version_in(source: str) -> str:
-    """Return the version that the text of ``fleet/version.py`` states, or an empty string."""
+    """Return the version that the text of a ``version.py`` states, or an empty string."""
     found = re.search(r'^VERSION = "(\d+\.\d+\.\d+)"', source, re.MULTILINE)
     return found[1] if found else ""
 
@@ -219,7 +221,7 @@ class Launcher:
             environment["PYTHONPYCACHEPREFIX"] = str(self.folder / "pycache" / slot)  # an image stays as it was signed
             environment["ARGOSY_RELEASE"] = record.image(slot).version
         began = time.monotonic()
-        program = "cli.main" if slot else "argosy"
+        program = ENTRY_MODULE if slot else "argosy"
         self._child = subprocess.Popen([sys.executable, "-P", "-m", program, *self.arguments], env=environment, cwd="/")
         while True:
             try:

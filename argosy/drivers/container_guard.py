@@ -28,8 +28,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
-if not __package__:  # started by its path; the directory with ``runners`` comes last, after the standard library
-    sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+if not __package__:  # started by its path; the folder that holds the packages comes last, after the standard library
+    sys.path.append(os.path.abspath(os.path.join(__file__, "../../..")))
 
 from argosy.drivers.fence import FENCE_S_MAX, KILL_POLL_S, LeaseFile, Stage, boottime
 from argosy.drivers.guard_reports import Reporter

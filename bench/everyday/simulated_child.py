@@ -17,13 +17,18 @@ from typing import Any
 
 import pytest
 
-from argosy_core.rules.images.port import LocalImage
 from kernel.sim import Faults, World
 from tests.sim.apps.test_depends_on import Composed
 from tests.sim.apps.test_reaching import IMAGE, Cluster, add_bridges
 from tests.sim.images.yard import Yard
-from tests.sim.ports import processes
 from tests.sim.shell import _connected
+
+try:
+    from argosy_core.rules.images.port import LocalImage
+    from tests.sim.ports import processes
+except ModuleNotFoundError:  # 0.11.0
+    from fleet.images.port import LocalImage
+    from runners.sim import processes
 
 #: Virtual seconds between two commands.
 _REST_S = 30

@@ -31,6 +31,7 @@ import uvloop
 import actors.agent.agent
 import actors.figures.monitor
 import actors.local.lease
+import argosy.host.host_actors
 from actors.agent.server import LEASE_MS_LONGEST, LEASE_MS_PER_AGENT
 from actors.machine import Identity
 from actors.ports import Ports
@@ -39,6 +40,7 @@ from actors.store_client import StoreClient
 from argosy.cli.output.host_log import log_to_stderr
 from argosy.drivers.machine import descriptors, garbage_collector
 from argosy.drivers.machine.clock import RealClock, RealRng
+from argosy.host import process as host_process
 from argosy.host.config import load
 from argosy.host.host_actors import Environment, boot_agent
 from argosy.host.membership import Membership
@@ -221,7 +223,7 @@ def _workplace(loop: asyncio.AbstractEventLoop, name: str, books: ProcessLedger)
 def voter(home: Path, journal: str, kind: type[Machines]) -> int:
     """What ``argosy start`` does, with simulated workloads and without an engine."""
 
-    class HollowHost(host.process.HostProcess):
+    class HollowHost(host_process.HostProcess):
         """A host whose units run nothing."""
 
         def _ports(self, rng: RealRng, keyring: Any) -> Ports:
@@ -238,10 +240,10 @@ def voter(home: Path, journal: str, kind: type[Machines]) -> int:
             if PROFILE_VARIABLE in os.environ:
                 sampling.profile_on_signal(self._loop, f"{os.environ[PROFILE_VARIABLE]}.{self.config.name}")
 
-    host.process.HostProcess = HollowHost  # type: ignore[misc]  # the function that serves a host has no other way in
-    host.process.LoopDispatcher = slow_dispatcher  # type: ignore[misc]  # as above
+    host_process.HostProcess = HollowHost  # type: ignore[misc]  # the function that serves a host has no other way in
+    host_process.LoopDispatcher = slow_dispatcher  # type: ignore[misc]  # as above
     log_to_stderr()
-    return host.process.run(load(str(home / "host.toml"), {"engine": f"unix://{home.absolute()}/no-engine"}))
+    return host_process.run(load(str(home / "host.toml"), {"engine": f"unix://{home.absolute()}/no-engine"}))
 
 
 # -- machines ----------------------------------------------------------------------------------------
@@ -271,7 +273,9 @@ class Machines:
         self._running: dict[int, tuple[TcpNet, Any, Workloads]] = {}
         self._listeners: dict[int, socket.socket] = {}
         PacedMachine.pacer, BareMachine.books = Pacer(self._loop, self._dispatcher), self._books
-        actors.host_actors.Machine = _PacedBareMachine if IS_BARE else PacedMachine  # boot_agent has no other way in
+        argosy.host.host_actors.Machine = (
+            _PacedBareMachine if IS_BARE else PacedMachine
+        )  # boot_agent has no other way in
         # A real machine also wakes between its messages, at no cost to the voters.
         actors.local.lease.KEEP_ALIVE_S = renewal_s(FLEET)
         actors.agent.agent.PROBE_S = actors.agent.agent.VOTERS_S  # its kernel still probes once a second

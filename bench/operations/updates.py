@@ -116,7 +116,7 @@ def _offer(cluster: ArgosyCluster, tree: Path, key: str, sequence: int) -> float
 
 def _argosy(cluster: ArgosyCluster, *words: str) -> str:
     context, endpoint = str(cluster.folder / "context.toml"), cluster.session(0).endpoint
-    return run_module("argosy.cli.main", *words, ARGOSY_CONTEXT=context, ARGOSY_ENDPOINT=endpoint)
+    return run_module("argosy", *words, ARGOSY_CONTEXT=context, ARGOSY_ENDPOINT=endpoint)
 
 
 def _received(cluster: ArgosyCluster, machine: int) -> int:

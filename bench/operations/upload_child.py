@@ -7,12 +7,20 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from argosy.drivers.backup import repository
-from argosy.drivers.backup.job import BackupRun
-from argosy.drivers.containers.engine.client import Engine
-from argosy.drivers.volumes.paths import VolumeLocator
-from argosy_core.rules.backups.jobs import BackupJob
-from argosy_core.rules.volumes.writers import Writer
+try:
+    from argosy.drivers.backup import repository
+    from argosy.drivers.backup.job import BackupRun
+    from argosy.drivers.containers.engine.client import Engine
+    from argosy.drivers.volumes.paths import VolumeLocator
+    from argosy_core.rules.backups.jobs import BackupJob
+    from argosy_core.rules.volumes.writers import Writer
+except ModuleNotFoundError:  # 0.11.0
+    from fleet.backups.jobs import BackupJob
+    from fleet.volumes.writers import Writer
+    from runners.backup import repository
+    from runners.backup.job import BackupRun
+    from runners.containers.engine import Engine
+    from runners.volumes.paths import VolumeLocator
 
 
 class _IdleHost:

@@ -22,6 +22,7 @@ from pysyncobj.batteries import ReplDict  # type: ignore[import-untyped]
 
 from actors.raft_peer import RaftPeer
 from actors.replica.messages import Propose
+from argosy.host import process as host_process
 from argosy.host.config import load
 from argosy_core.store import commands
 
@@ -127,7 +128,7 @@ def main(system: str, own: str, *others: str) -> int:
     """The command."""
     if system == "argosy":
         threading.Thread(target=_serve_store, daemon=True).start()
-        return host.process.run(load(str(Path(own) / "host.toml"), {}))
+        return host_process.run(load(str(Path(own) / "host.toml"), {}))
     shared = ReplDict()
     peer = SyncObj(own, others, consumers=[shared])
     serve(shared, peer.isReady, peer._isLeader)

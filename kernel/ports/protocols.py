@@ -1,6 +1,6 @@
 """The ports: interfaces through which actors reach the outside world.
 
-An actor gets them from its constructor.  ``runners`` and ``transport`` implement them for
+An actor gets them from its constructor.  ``argosy.drivers`` and ``transport`` implement them for
 real; ``kernel/sim.py`` implements them with virtual time and drawn faults.
 """
 

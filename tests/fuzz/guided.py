@@ -17,7 +17,7 @@ from . import eager
 
 eager.install()
 with atheris.instrument_imports(
-    include=["actors", "brain", "cli", "fleet", "gateway", "host", "kernel", "transport"], enable_loader_override=False
+    include=["actors", "argosy", "argosy_core", "kernel", "transport"], enable_loader_override=False
 ):
     from .targets import REGRESSIONS, TARGETS, chosen
 

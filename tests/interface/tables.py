@@ -19,7 +19,7 @@ from transport import context
 
 from ..test_tidy import PACKAGES, ROOT
 
-#: Files that installed launchers and running units start by their path, or with ``python -m``.
+#: Files that are started by their path, or with ``python -m``.
 PROGRAMS = (
     "argosy/cli/etcd.py",
     "argosy/cli/main.py",

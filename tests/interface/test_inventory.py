@@ -43,7 +43,7 @@ def test_the_output_of_every_command_with_json_is_collected() -> None:
 
 def test_every_path_that_the_gateway_names_is_part_of_a_route() -> None:
     """A new route that no table of the gateway has belongs into ``routes.LISTED``."""
-    named = {path for source in sources("gateway") for path in re.findall(r'(?<!b)"(/[a-z][\w./-]*)"', source)}
+    named = {path for source in sources("argosy/gateway") for path in re.findall(r'(?<!b)"(/[a-z][\w./-]*)"', source)}
     known = "\n".join(offered("routes"))
     assert {path for path in named if path not in known} == set()
 

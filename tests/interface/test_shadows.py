@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from argosy.cli.demo import update
-from argosy.drivers.os_image import payload
 from argosy.packages import PACKAGES
 
 from ..test_tidy import ROOT
@@ -28,24 +26,31 @@ def run_beside(names: tuple[str, ...], folder: Path, program: str) -> str:
 
 @pytest.mark.parametrize("target", PROJECT["project"]["scripts"].values())
 def test_commands_ignore_them(target: str, tmp_path: Path) -> None:
-    printed = run_beside(PACKAGES, tmp_path, f"import pkgutil; pkgutil.resolve_name({target!r})()")
+    printed = run_beside(
+        tuple({*PACKAGES} - {"argosy"}), tmp_path, f"import pkgutil; pkgutil.resolve_name({target!r})()"
+    )
     assert "usage" in printed.lower()
 
 
-@pytest.mark.parametrize("name", ["cli", "host", "metrics"])
+@pytest.mark.parametrize("name", ["actors", "kernel", "metrics"])
 def test_a_program_is_told_the_file(name: str, tmp_path: Path) -> None:
     assert f"{tmp_path}/{name}.py hides" in run_beside((name,), tmp_path, "from argosy import connect")
 
 
+def test_a_program_may_have_modules_with_the_names_of_argosys_folders(tmp_path: Path) -> None:
+    names = "brain", "cli", "control", "drivers", "fleet", "gateway", "host", "runners"
+    assert run_beside(names, tmp_path, "from argosy import connect; print(connect.__name__)") == "connect\n"
+
+
 def test_every_package_is_shipped_and_checked() -> None:
     wheel, mypy = PROJECT["tool"]["hatch"]["build"]["targets"]["wheel"], PROJECT["tool"]["mypy"]
-    for listed in (wheel["packages"], mypy["packages"], payload.PACKAGES, update.PACKAGES):
-        assert {*listed} == {"argosy", *PACKAGES}
+    for listed in (wheel["packages"], mypy["packages"]):
+        assert {*listed} == {*PACKAGES}
 
 
 def test_a_whole_release_in_the_path_is_run(tmp_path: Path) -> None:
     """A launcher relies on this."""
-    for package in ("argosy", *PACKAGES):
+    for package in PACKAGES:
         shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("*.so"))
     version = tmp_path / "argosy_core/rules/version.py"
     version.write_text(version.read_text().replace(f'VERSION = "{PROJECT["project"]["version"]}"', 'VERSION = "9.9.9"'))

@@ -38,7 +38,7 @@ from ..scheduling.running_work import RunningWork, offered_by
 from ..scheduling.starts_at_work import is_reboot_forced
 from ..scheduling.successors import drain_targets
 from ..scheduling.view import View
-from . import doubts as doubts_module
+from . import doubts
 
 logger = logging.getLogger("argosy.scheduler")
 
@@ -73,16 +73,14 @@ class Clearances:
     def _review(self, turn: Pass, machine: str, order: Orders, work: RunningWork, now: float) -> None:
         view = turn.view
         drain = order.drain if order.drain is not None and order.drain.by == BY_UPDATER else None
-        clearance = replace(_with_work(view, machine, order, work), doubts=dict(doubts_module.open_doubts(view, order)))
+        clearance = replace(_with_work(view, machine, order, work), doubts=dict(doubts.open_doubts(view, order)))
         if drain is not None and order.request and drain.since != clearance.drain_since and not clearance.work:
             clearance = replace(
                 clearance, drain_since=drain.since, services=_listed(view, machine, order, clearance), passed=()
             )
             self._tests.pop(machine, None)
 
-        services = [
-            unit for unit, file_hash in clearance.services.items() if doubts_module.is_wanted(view, unit, file_hash)
-        ]
+        services = [unit for unit, file_hash in clearance.services.items() if doubts.is_wanted(view, unit, file_hash)]
         tested = [unit for unit in services if _has_left(view, unit, machine) or view.machine_of_relief(unit)]
         arrivals = [_arrival(view, unit, machine, clearance) for unit in tested]
         leaving = [unit for unit in services if (machine, unit) not in view.places and unit not in tested]
@@ -133,16 +131,16 @@ class Clearances:
         """Follow the services in doubt: on their old machine, or on the witnesses of a second drain."""
         clearance = order.clearance
         assert clearance is not None
-        doubts = dict(clearance.doubts)
+        remaining = dict(clearance.doubts)
         for arrival in passed:
-            doubt = doubts.pop(arrival.unit, None)
+            doubt = remaining.pop(arrival.unit, None)
             if doubt is not None and doubt.witness == arrival.machine:
-                return doubts_module.convict(order, doubt)
-        order = replace(order, clearance=replace(clearance, doubts=doubts))
+                return doubts.convict(order, doubt)
+        order = replace(order, clearance=replace(clearance, doubts=remaining))
         if clearance.services:
             return order
-        returned, failed = self._judge(view, machine, doubts_module.returns_to(view, machine, clearance), (), now)
-        return doubts_module.settle(view, machine, order, returned, failed)
+        returned, failed = self._judge(view, machine, doubts.returns_to(view, machine, clearance), (), now)
+        return doubts.settle(view, machine, order, returned, failed)
 
 
 def _is_at_rest(order: Orders) -> bool:
@@ -232,7 +230,7 @@ def _arrival(view: View, unit: str, machine: str, clearance: Clearance) -> Arriv
     arrival = describe_arrival(view, unit)._replace(is_relief=(machine, unit) in view.places)
     doubt = clearance.doubts.get(unit)
     is_on_witness = doubt is not None and doubt.witness == arrival.machine
-    return doubts_module.with_patience(arrival) if is_on_witness else arrival
+    return doubts.with_patience(arrival) if is_on_witness else arrival
 
 
 def _has_left(view: View, unit: str, machine: str) -> bool:
@@ -262,11 +260,11 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
     if order.turn is not None and order.turn.round == request.round:
         has_failed_twice = any(failure.unit in tried for failure in on_updated)
         if order.turn.installs and not has_failed_twice:
-            doubts = _new_doubts(view, machine, recalled, failures, on_updated)
-            clearance = replace(clearance, doubts=order.clearance.doubts | doubts)
+            raised = _new_doubts(view, machine, recalled, failures, on_updated)
+            clearance = replace(clearance, doubts=order.clearance.doubts | raised)
         else:
-            order = doubts_module.with_failed_turn(order, why, {failure.machine for failure in on_updated})
-    order = replace(doubts_module.without_drain(order), clearance=clearance)
+            order = doubts.with_failed_turn(order, why, {failure.machine for failure in on_updated})
+    order = replace(doubts.without_drain(order), clearance=clearance)
     guards = [view.unchanged(ORDERS, machine)]
     changes = [commands.put(key_of(ORDERS, machine), order.dump())]
     item = view.kept(ROLLOUTS_OF_RELEASES, request.channel)
@@ -286,7 +284,7 @@ def _take_back(turn: Pass, machine: str, order: Orders, arrivals: list[Arrival],
 
 def _is_updated(view: View, machine: str, request: DrainRequest) -> bool:
     if request.round:
-        return doubts_module.is_changed(view, machine, request.round)
+        return doubts.is_changed(view, machine, request.round)
     return request.update in view.placements.machines[machine].updates
 
 

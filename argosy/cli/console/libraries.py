@@ -6,7 +6,7 @@ from importlib import metadata
 from pathlib import Path
 
 #: By the path of a URL: the installed file.  An editable installation has it too, outside the checkout.
-SCRIPTS = {"/ui/vendor/plotly.js": "cli/vendor_files/plotly.js"}
+SCRIPTS = {"/ui/vendor/plotly.js": "argosy/cli/vendor_files/plotly.js"}
 
 
 def find(path: str) -> Path | None:

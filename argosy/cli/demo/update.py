@@ -16,6 +16,7 @@ from actors.operator.verbs import lock as lock_verbs
 from actors.operator.verbs import machine as machine_verbs
 from actors.operator.verbs import release as release_verbs
 from actors.operator.verbs import unit as unit_verbs
+from argosy.packages import PACKAGES, ROOT
 
 from ..provision import local_cluster
 from ..session import ClientSession
@@ -24,8 +25,6 @@ from .signals import interrupt_on_signals
 from .stage import MACHINES, STEP_S, DemoFailed, Stage, play
 from .traffic import Traffic
 
-#: What an image of this program holds.
-PACKAGES = ("actors", "argosy", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
 #: The versions that are rolled out; they must differ from the installed one.
 NEW = "demo-1"
 BROKEN = "demo-2-broken"
@@ -103,7 +102,7 @@ def _trust(folder: Path) -> None:
 def _publish(folder: Path, version: str, sequence: int, broken: bool) -> None:
     """An image of this very program, with another version; a broken one fails its own check."""
     tree = folder / RELEASES / f"image-{version}"
-    root = Path(__file__).resolve().parents[3]
+    root = Path(ROOT)
     for package in PACKAGES:
         shutil.copytree(root / package, tree / package, ignore=shutil.ignore_patterns("__pycache__"))
     for library in root.glob("argosy__mypyc.*.so"):  # the code of the compiled modules

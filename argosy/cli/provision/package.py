@@ -26,7 +26,7 @@ GLIBC_MINOR = 35
 #: Assembled packages that stay in the cache.
 _KEPT = 8
 #: Where a wheel has the files of ``deploy/``.
-_DEPLOY = "cli/deploy_files"
+_DEPLOY = "argosy/cli/deploy_files"
 _COMMANDS = {"argosy": "argosy", "argosy-boot": "boot", "etcd": "etcd"}
 _COMPLETIONS = {
     "usr/share/bash-completion/completions/argosy": shell_completion.BashComplete,
@@ -125,7 +125,7 @@ def _system_files(program: Tree) -> Tree:
         "lib/systemd/system/argosy.service": program[f"{_DEPLOY}/argosy.service"],
         "lib/systemd/system/system.slice.d/10-argosy.conf": program[f"{_DEPLOY}/debian/system-slice.conf"],
         "usr/bin/argosy": File(link=f"{runtime.HOME}/bin/argosy"),
-        "usr/share/doc/argosy/examples/hello@.service": program["cli/example_files/hello/hello@.service"],
+        "usr/share/doc/argosy/examples/hello@.service": program["argosy/cli/example_files/hello/hello@.service"],
     }
     for path, shell in _COMPLETIONS.items():
         completion = shell(click.Command("argosy"), {}, "argosy", "_ARGOSY_COMPLETE")

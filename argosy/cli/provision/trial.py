@@ -42,7 +42,8 @@ ls /opt/argosy/lib/*/site-packages/argosy__mypyc.*.so && echo "argosy: compiled"
 scope="systemd-run --quiet --no-ask-password --scope --property=CPUWeight=1000"
 timeout 30 $scope true || scope=
 began=$(date +%s)
-timeout 300 $scope nice -n -10 /opt/argosy/bin/python3 -IBc 'import host.process'
+python="timeout 300 $scope nice -n -10 /opt/argosy/bin/python3 -IBc"
+$python 'import argosy.host.process' 2>/dev/null || $python 'import host.process'  # its name in 0.11.0
 echo "argosy: load $(($(date +%s) - began))"
 seen=$(cksum "$data/lease")
 for _ in $(seq 40); do

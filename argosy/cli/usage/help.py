@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 import click
 
-lazy from . import summaries as summaries_module
+lazy from . import summaries
 
 #: The sections of the large groups. A command that is not named here is listed after them.
 COMMAND_SECTIONS = {
@@ -66,10 +66,10 @@ class Group(click.Group):
         """List the commands by section, each with the whole first sentence of its help."""
         root = ctx.find_root().command
         if isinstance(root, Group) and root.has_stored_summaries:
-            summaries = summaries_module.commands_of(_path(ctx).split())
+            texts = summaries.commands_of(_path(ctx).split())
         else:
-            summaries = load_summaries(self, ctx)
-        rows = {name: (name, summary) for name, summary in summaries.items()}
+            texts = load_summaries(self, ctx)
+        rows = {name: (name, summary) for name, summary in texts.items()}
         _write(formatter, "commands", self.sections(ctx), rows)
 
 

@@ -27,7 +27,7 @@ from kernel.ports.protocols import VolumeError
 from kernel.util.atomic_file import write_atomically
 
 from ..volumes.paths import VolumeDirectory
-from . import loans as loans_module
+from . import loans as lending
 from . import mounts, repository
 from .loans import Inode, Loans
 from .scratch import Scratch
@@ -71,9 +71,7 @@ class Borrowing:
         if not self._attempts_left:
             return Loans()
         folder = self._volumes[volume].folder
-        self._loans[volume] = loans_module.choose(
-            folder, self._changed[volume], self._cautions[volume], copy.check_room
-        )
+        self._loans[volume] = lending.choose(folder, self._changed[volume], self._cautions[volume], copy.check_room)
         return self._loans[volume]
 
     def save(self, copies: Mapping[str, Scratch | NotCaptured]) -> list[str] | None:

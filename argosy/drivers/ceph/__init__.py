@@ -4,5 +4,5 @@
 requests through ``helper.py`` to a process that runs ``bindings/``. The host process never loads Ceph's bindings
 itself, because they belong to the system's Python and their calls cannot be interrupted. The clients and servers
 are loaded at their first use, so a cluster without replicated storage does not pay for them. Read ``helper.py``
-first. The reasons for the design are in docs/decisions/storage.md.
+first.
 """

@@ -4,5 +4,5 @@
 registry, so ``endpoint.py`` acts as one on loopback for a single pull, and passes on the blobs from a machine that
 has them. ``layers.py`` stores such blobs under their digests, and verifies them. ``pulled.py`` lists the images
 that Argosy has pulled, so that a cleanup never removes one that somebody else has loaded, built or pulled. Read
-``port.py`` first. The reasons for the design are in docs/decisions/images.md.
+``port.py`` first.
 """

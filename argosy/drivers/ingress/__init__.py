@@ -4,6 +4,5 @@
 servers and certificates through HAProxy's runtime API, and routes by a reload. HAProxy checks a new configuration
 before that replaces the files which a restart would use. HAProxy itself is the only record of its state, so a new
 host process takes it over by asking. ``issuer.py`` obtains certificates, and ``announcer.py`` writes the files with
-which keepalived holds a floating address. Read ``driver.py`` first. The reasons for the design are in
-docs/decisions/ingress.md.
+which keepalived holds a floating address. Read ``driver.py`` first.
 """

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from argosy_core.rules.ingress.haproxy import config, listeners, response_times
-from argosy_core.rules.ingress.haproxy import passes as passes_module
+from argosy_core.rules.ingress.haproxy import config, listeners, passes, response_times
 from argosy_core.rules.ingress.proxy import ProxyError, RouteCounts, Statistics, Traffic
 
 from .control import BACKENDS, FRONTENDS, SERVERS, Control, fields_of, rows_of
@@ -23,14 +22,14 @@ class Readings:
         """HAProxy counts a server's response when its header arrives, and leaves those columns empty for TCP."""
         columns = ("svname", "stot", "cli_abrt", "bin", *_RESPONSES)
         rows = {route: control.table(SERVERS, columns, config.backend_name(route)) for route in routes}
-        streams = passes_module.read_streams(control.ask(_SHOW_STREAMS))
+        streams = passes.read_streams(control.ask(_SHOW_STREAMS))
         found = {}
         for route, servers in rows.items():
             for server, requests, aborted, received, *responses in servers:
                 if server == config.HOLD or not all(responses):
                     continue
                 key = config.stream_key(config.backend_name(route), server)
-                upgrades = streams.get(key, passes_module.Streams()).upgrades
+                upgrades = streams.get(key, passes.Streams()).upgrades
                 counts = Traffic(int(requests), sum(map(int, responses)))
                 counts = counts.with_details(
                     int(aborted), int(received), int(responses[-1]), int(responses[0]), upgrades
@@ -56,15 +55,15 @@ class Readings:
         names = {route: name for route in routes if (name := config.backend_name(route)) in rows}
         digests = {route: name.rpartition(":")[2] for route, name in names.items()}
         times = response_times.read(times_table)
-        tracked = passes_module.read(times_table, streams_table)
+        tracked = passes.read(times_table, streams_table)
         counts = {}
         waiting = {}
         for route, name in names.items():
             open_requests, _, up, backups, *counted = rows[name]
-            passes = tracked.get(digests[route]) or passes_module.Passes()
-            self._responses[route] = passes.responses(counted, self._responses.get(route, [0] * len(counted)))
+            of_route = tracked.get(digests[route]) or passes.Passes()
+            self._responses[route] = of_route.responses(counted, self._responses.get(route, [0] * len(counted)))
             if name in held:
-                waiting[route] = passes.waiting(open_requests, held[name])
+                waiting[route] = of_route.waiting(open_requests, held[name])
             else:  # The backups of a TCP route are its distant instances.
                 up += backups
             counts[route] = RouteCounts(self._responses[route], up)

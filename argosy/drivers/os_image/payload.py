@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
 
+from argosy.packages import PACKAGES, ROOT
+
 #: Where Argosy and its Python are in the image.
 HOME = "usr/lib/argosy"
-#: Argosy's packages, for an installation that refers to a source tree.
-PACKAGES = ("actors", "argosy", "brain", "cli", "fleet", "gateway", "host", "kernel", "metrics", "runners", "transport")
 #: Dependencies that only a workstation needs, to assemble the Debian package; they take 100 MB.
 DOWNLOADERS = frozenset({"pip", "py-rattler"})
 #: Files of an installed package that only make sense where it is installed.
@@ -51,11 +51,11 @@ def own_files() -> Iterator[tuple[str, Path]]:
         if not _LEFT_OUT & {*file.parts, file.suffix}:
             yield str(file), Path(str(installed.locate_file(file)))
     if re.search(r'"editable": ?true', installed.read_text("direct_url.json") or ""):
-        root = Path(__file__).parents[3]
+        root = Path(ROOT)
         for name in PACKAGES:
             yield from _files_below(root / name, f"{name}/")
-        examples = _files_below(root / "examples", "cli/example_files/")  # where a wheel has them
+        examples = _files_below(root / "examples", "argosy/cli/example_files/")  # where a wheel has them
         yield from ((name, path) for name, path in examples if not _TERRAFORM_STATE.search(name))
-        yield from _files_below(root / "deploy/debian", "cli/deploy_files/debian/")
-        yield "cli/deploy_files/argosy.service", root / "deploy/argosy.service"
+        yield from _files_below(root / "deploy/debian", "argosy/cli/deploy_files/debian/")
+        yield "argosy/cli/deploy_files/argosy.service", root / "deploy/argosy.service"
         yield from ((path.name, path) for path in root.glob("argosy__mypyc.*.so"))  # if the tree is compiled

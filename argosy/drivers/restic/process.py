@@ -30,8 +30,7 @@ from argosy_core.rules.programs import OWN_RESTIC
 from argosy_core.rules.url_passwords import scrubbed
 from kernel.ports.protocols import VolumeError
 
-from . import cache, locks, spellings
-from . import temporary as temporary_module
+from . import cache, locks, spellings, temporary
 
 logger = logging.getLogger("argosy.backup")
 
@@ -260,7 +259,7 @@ class Restic:
         deadline: float,
         is_stalled: Callable[[Call], bool],
     ) -> Result:
-        with tempfile.TemporaryFile(dir=temporary_module.substitute()) as output, ExitStack() as files:
+        with tempfile.TemporaryFile(dir=temporary.substitute()) as output, ExitStack() as files:
             ours, theirs = map(files.enter_context, socket.socketpair())
             # restic inherits both ends, so only shutdown(2) ends its input: the death of this process does not
             with self._started(arguments, theirs, output, folder, ours.fileno()) as call:
@@ -385,13 +384,13 @@ class Restic:
         if is_locking and locks.can_name():
             command += locks.named(holder.name)
         may_have_lock = False
-        temporary = temporary_module.substitute()
+        temporary_folder = temporary.substitute()
         try:
             with (
-                tempfile.TemporaryFile(dir=temporary) as errors,
+                tempfile.TemporaryFile(dir=temporary_folder) as errors,
                 subprocess.Popen(
                     [*command, program(), *self._options, *arguments],
-                    env={"TMPDIR": temporary, **self.environment} if temporary else self.environment,
+                    env={"TMPDIR": temporary_folder, **self.environment} if temporary_folder else self.environment,
                     cwd=folder,
                     stdin=stdin.fileno() if isinstance(stdin, socket.socket) else stdin,
                     stdout=stdout,

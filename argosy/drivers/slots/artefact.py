@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Annotated
@@ -13,7 +14,7 @@ from argosy_core.rules.updates import release
 from argosy_core.rules.updates.release import Entry, Envelope, Extent, ReleaseError, Statement
 from kernel.util.atomic_file import AtomicFile
 
-from . import chunking, contents, store
+from . import chunking, contents, entry_files, store
 
 _MAGIC = b"argosy-release 1\n"
 #: Bytes of the first line, with the statement and its signatures.
@@ -74,24 +75,36 @@ def build(
 
     Raises ``OSError``, and :class:`ReleaseError` for a tree or numbers that a machine would refuse.
     """
-    entries, where = store.scan(tree)
-    manifest = release.manifest_bytes(entries, contents.ceph_of(tree), contents.argosy_of(tree))
-    name = release.digest(manifest)
-    sizes = chunk_sizes(release.manifest(manifest, name))
-    made = Statement(
-        product=product,
-        version=version,
-        sequence=sequence,
-        floor=floor,
-        created=created,
-        expires=expires,
-        manifest=name,
-        size=sum(sizes.values()),
-    )
-    envelope = release.unsigned(made)
-    release.statement(envelope.signed)
-    _write(out, envelope, manifest, _read_chunks(sizes, where))
+    with tempfile.TemporaryDirectory(prefix="argosy-") as scratch:
+        entries, where = _scan(tree, Path(scratch))
+        manifest = release.manifest_bytes(entries, contents.ceph_of(tree), contents.argosy_of(tree))
+        name = release.digest(manifest)
+        sizes = chunk_sizes(release.manifest(manifest, name))
+        made = Statement(
+            product=product,
+            version=version,
+            sequence=sequence,
+            floor=floor,
+            created=created,
+            expires=expires,
+            manifest=name,
+            size=sum(sizes.values()),
+        )
+        envelope = release.unsigned(made)
+        release.statement(envelope.signed)
+        _write(out, envelope, manifest, _read_chunks(sizes, where))
     return made
+
+
+def _scan(tree: Path, scratch: Path) -> tuple[list[Entry], dict[str, tuple[Path, Extent]]]:
+    """Scan a tree together with its entry files, which are written to ``scratch``. The tree is not changed."""
+    entry_files.write(tree, scratch)
+    entries, where = store.scan(tree)
+    if any(scratch.iterdir()):
+        added, where_added = store.scan(scratch)
+        by_path = {entry.path: entry for entry in (*entries, *added)}
+        return [by_path[path] for path in sorted(by_path, key=Path)], where | where_added
+    return entries, where
 
 
 def _read_chunks(chunks: Iterable[str], where: dict[str, tuple[Path, Extent]]) -> Iterator[bytes]:

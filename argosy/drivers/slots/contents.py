@@ -20,6 +20,8 @@ from . import verity
 _HOME = "usr/lib/argosy"
 #: The output of ``dpkg-query --show``. A release that contains only Argosy lacks it.
 _PACKAGES = f"{_HOME}/packages"
+#: The module that states the version in a tree of Argosy's packages.
+VERSION_MODULE = "argosy_core/rules/version.py"
 _VERSION_FILES = (boot.VERSION_FILE, f"{_HOME}/lib/python3*/site-packages/fleet/version.py")
 #: The files that logins, cloud-init and containerd create by themselves.
 _INCIDENTAL = re.compile(
@@ -55,21 +57,25 @@ def ceph_of(system: Path) -> int | None:
         verity.read(system)
     except OSError:  # No machine boots from it.
         return 0
-    packages = _file_in(system, _PACKAGES)
+    packages = text_of(system, _PACKAGES)
     return _major(packages, "ceph-osd") if packages is not None else None
 
 
 def argosy_of(system: Path) -> Shipped:
     """Return the Argosy in a tree or in a file system, as far as that can be read."""
+    for name in (VERSION_MODULE, boot.VERSION_FILE):
+        if version := boot.version_in(text_of(system, name) or ""):
+            return Shipped(version, is_alone=True)
     if system.is_dir():
-        return Shipped(_programs(system).argosy, is_alone=(system / boot.VERSION_FILE).exists())
-    if version := boot.version_in(_file_in(system, boot.VERSION_FILE) or ""):
-        return Shipped(version, is_alone=True)
-    return Shipped(_packaged(_file_in(system, _PACKAGES) or ""))
+        return Shipped(_programs(system).argosy)
+    return Shipped(_packaged(text_of(system, _PACKAGES) or ""))
 
 
-def _file_in(system: Path, path: str) -> str | None:
+def text_of(system: Path, path: str) -> str | None:
+    """Return the text of a file in a tree or in a file system, or None if it cannot be read."""
     try:
+        if system.is_dir():
+            return (system / path).read_text(errors="replace")
         done = subprocess.run(["unsquashfs", "-cat", system.absolute(), path], capture_output=True, check=True)
     except OSError, subprocess.CalledProcessError:
         return None

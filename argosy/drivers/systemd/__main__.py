@@ -5,8 +5,8 @@
 import os
 import sys
 
-# the folder that holds ``runners``, last, instead of this one: its modules are known as argosy.drivers.systemd.*
-sys.path[:] = [*sys.path[1:], os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))]
+# The folder that holds the packages takes the place of this one, after the standard library.
+sys.path[:] = [*sys.path[1:], os.path.abspath(os.path.join(__file__, "../../../.."))]
 
 from argosy.drivers.systemd.fence import main  # noqa: E402 - it is found only now
 

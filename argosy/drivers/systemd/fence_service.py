@@ -1,4 +1,4 @@
-"""The host's side of ``argosy-fence.service`` (:mod:`argosy.drivers.systemd.fence`): installs it and keeps it running."""
+"""The host's side of ``argosy-fence.service`` (``fence.py``): installs it and keeps it running."""
 
 from __future__ import annotations
 

@@ -4,6 +4,5 @@
 both protocols. ``request.py`` checks the caller's right to the method, and only then runs its handler, which checks
 the rights to the keys. The handler turns the message into a command or a read of the store, with the pure functions
 of ``convert.py``. ``messages.py`` lists all methods and messages, whose names and field numbers must be those of
-etcd's protocol. Read ``request.py`` first. docs/decisions/etcd-api.md says which version of etcd is imitated, and
-why.
+etcd's protocol. Read ``request.py`` first.
 """

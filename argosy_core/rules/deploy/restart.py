@@ -13,7 +13,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ..records import Record, RunId
-from . import replacement as replacement_module
+from . import replacement
 from .census import Target, deadline_start
 from .replacement import LOOP_RESTARTS, Action, Old, Replacement
 
@@ -192,8 +192,8 @@ def step(record: RestartRecord, group: Group, now: float) -> Step:
     return Step(record)
 
 
-def _follow(monitor: float, state: Target, now: float) -> replacement_module.Step:
+def _follow(monitor: float, state: Target, now: float) -> replacement.Step:
     """The group has one deadline, and a crash loop is not waited for if there is a previous run to return to."""
     restarts_max = LOOP_RESTARTS if state.is_on_trial else math.inf
-    replacement = Replacement(0.0, monitor, math.inf, restarts_max=restarts_max)
-    return replacement_module.advance(replacement, Old.SERVES if state.is_replacing else Old.GONE, state, now)
+    monitored = Replacement(0.0, monitor, math.inf, restarts_max=restarts_max)
+    return replacement.advance(monitored, Old.SERVES if state.is_replacing else Old.GONE, state, now)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from ..records import DistributionState, Fitness, MachineRecord, Record, Turn
 from . import restarts
-from . import soak as soak_module
+from . import soak as soaking
 from .fitness import regression
 from .policy import Policy
 from .soak import MachineSighting, ServiceSighting, Soak
@@ -157,7 +157,7 @@ def obstacle(current: RebootRound, cluster: Cluster) -> str:
         return ""
     if cluster.services is None:
         return "the services of the canary have not been examined yet"
-    return soak_module.awaited(current.soak, _sight_canaries(current, cluster)) or _closed(current, cluster)
+    return soaking.awaited(current.soak, _sight_canaries(current, cluster)) or _closed(current, cluster)
 
 
 def _closed(current: RebootRound, cluster: Cluster) -> str:
@@ -433,7 +433,7 @@ def _watch_canaries(current: RebootRound, cluster: Cluster) -> RebootRound:
         return current
     soak = current.soak if current.soak.revision else replace(current.soak, revision=cluster.revision)
     is_due = cluster.now >= current.since + cluster.policy.soak and not _closed(current, cluster)
-    verdict = soak_module.observe(soak, _sight_canaries(current, cluster), cluster.services, is_due, cluster.now)
+    verdict = soaking.observe(soak, _sight_canaries(current, cluster), cluster.services, is_due, cluster.now)
     if verdict.failure and verdict.canary in cluster.machines:
         failure = f"the canary {cluster.machines[verdict.canary].name} has failed: {verdict.failure}"
         return replace(current, canary=verdict.canary, failure=failure, again=(*current.again, current.left[0]))

@@ -21,11 +21,11 @@ UNTIED = {
     "confirmation.py confirm": "It is the mechanism.",
     "confirmation.py count_down": "It is the mechanism.",
     "confirmation.py agrees": "Its callers are listed.",
-    "apps/_own_project.py confirm_change": "It shows only the name, which the command then sends.",
-    "apps/consent.py _ask": "The release names each accepted harm, and the cluster refuses any other.",
-    "commands/ingress_steering.py ingress_confirm": "Its text is fixed.",
-    "commands/lost_quorum.py _confirm": "No cluster runs, and the machines are probed again afterwards.",
-    "commands/lost_quorum.py _warn_of_losses": "No cluster runs, and the data directory is locked.",
+    "apps/own_project.py confirm_change": "It shows only the name, which the command then sends.",
+    "apps/deploying/consent.py _ask": "The release names each accepted harm, and the cluster refuses any other.",
+    "commands/traffic/ingress_steering.py ingress_confirm": "Its text is fixed.",
+    "commands/clusters/lost_quorum.py _confirm": "No cluster runs, and the machines are probed again afterwards.",
+    "commands/clusters/lost_quorum.py _warn_of_losses": "No cluster runs, and the data directory is locked.",
     "commands/plan.py unit_apply": "It sends the token of its plan.",
     "commands/settings.py _require_consent": "The question that follows is tied to the plan, with these risks.",
     "provision/security_updates.py _ask_for_window": "Its caller sets ``session.agreed``.",
@@ -67,7 +67,7 @@ def test_a_new_question_is_found(line: str) -> None:
 
 
 def test_every_question_in_a_terminal_ties_its_command() -> None:
-    sources = {path.relative_to(ROOT / "cli"): path.read_text() for path in (ROOT / "cli").rglob("*.py")}
+    sources = {path.relative_to(ROOT / "argosy/cli"): path.read_text() for path in (ROOT / "argosy/cli").rglob("*.py")}
     suspects = {path: text for path, text in sources.items() if re.search(r"click|agrees|_cancel|input|rich", text)}
     found = {f"{path} {name}" for path, text in suspects.items() for name in askers(text)}
     assert found == UNTIED.keys(), "ask with confirm() or count_down() of argosy/cli/confirmation.py"

@@ -21,7 +21,7 @@ from argosy.control.table import COMMANDS
 from ...sim.shell import open_shell
 
 ROOT = Path(__file__).parents[3]
-GROUPS = ("app", "volume", "machine", "cluster")
+GROUPS = ("apps.app", "volume", "clusters.machine", "clusters.cluster")
 #: Modules that those commands import, and that the rules do not cover.
 EXEMPT_MODULES = {
     # The connection and the table of units are shared with the other commands.
@@ -63,6 +63,7 @@ def modules() -> dict[str, ast.Module]:
     """Return the modules of the groups, and those of the command line that they import, however indirectly."""
     found: dict[str, ast.Module] = {}
     names = [f"argosy.cli.commands.{group}" for group in GROUPS]
+    assert all(path_of(name).exists() for name in names)
     while names:
         name = names.pop()
         path = path_of(name)

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from argosy import cli
+
 #: It implements the untyped calls, for scripts.
 EXEMPT = "session.py"
 

@@ -44,7 +44,9 @@ def _in_cycles(action: Callable[[], None]) -> set[str]:
     try:
         action()
         gc.collect(0)
-        return {type(found).__name__ for found in gc.garbage if str(type(found).__module__).startswith("gateway.")}
+        return {
+            type(found).__name__ for found in gc.garbage if str(type(found).__module__).startswith("argosy.gateway.")
+        }
     finally:
         gc.set_debug(0)
         gc.garbage.clear()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from argosy import gateway
+
 PAGE = Path(gateway.__file__).parent / "page"
 SOURCES = {path: path.read_text() for path in PAGE.rglob("*.js")}
 _IMPORT = re.compile(r'^import \{ (.*) \} from "(.*)";$', re.MULTILINE)

@@ -57,7 +57,11 @@ def _rows_needed_by(source):
 
 
 def test_every_finding_has_a_row_and_every_row_a_finding():
-    sources = (path.read_text() for package in ("fleet", "actors", "cli") for path in (ROOT / package).rglob("*.py"))
+    sources = (
+        path.read_text()
+        for package in ("argosy_core/rules", "actors", "argosy/control", "argosy/cli")
+        for path in (ROOT / package).rglob("*.py")
+    )
     needed = {row for source in sources if "Problem(" in source for row in _rows_needed_by(source)}
     assert needed == {*ADVICE, *FAILURES}
 

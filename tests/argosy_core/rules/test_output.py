@@ -31,7 +31,11 @@ def test_the_output_cannot_end_its_quotation_or_pass_for_another_one() -> None:
 
 
 def test_only_one_function_reads_the_plain_field() -> None:
-    root = Path(fleet.__file__).parents[1]
-    files = (path for package in ("fleet", "actors", "gateway") for path in (root / package).rglob("*.py"))
+    root = Path(__file__).parents[3]
+    files = (
+        path
+        for package in ("argosy_core/rules", "actors", "argosy/control", "argosy/gateway")
+        for path in (root / package).rglob("*.py")
+    )
     readers = {str(path.relative_to(root)) for path in files if ".health_detail" in path.read_text()}
     assert readers == {"argosy_core/rules/output.py"}

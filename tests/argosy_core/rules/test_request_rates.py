@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from argosy.drivers.figures.archive import Archive
-from argosy_core.rules.figures import requests as requests_module
+from argosy_core.rules.figures import requests
 from argosy_core.rules.figures.requests import RequestMeter, average, by_step
 from argosy_core.rules.figures.series import REQUEST_COLUMNS, Grid, Subject
 from argosy_core.rules.figures.values import MachineFigures, RequestFigures
@@ -54,15 +54,15 @@ def test_a_reload_resets_the_counters_and_a_missed_reading_loses_nothing():
 
 
 def test_only_the_busiest_applications_are_recorded(monkeypatch):
-    monkeypatch.setattr(requests_module, "APPLICATIONS_MAX", 2)
+    monkeypatch.setattr(requests, "APPLICATIONS_MAX", 2)
     assert set(rates_after(reading(), reading(a1=(3, 0), b1=(1, 0), c1=(2, 0)))) == {"a", "c"}
 
 
 def test_the_series_outlasts_the_host_and_tells_no_requests_from_no_data(tmp_path):
     archive = Archive(tmp_path)
     rates = rates_after(reading(), reading(shop1=(90, 10)))
-    for second, requests in ((0, rates), (30, {}), (60, {})):
-        archive.add(MachineFigures(NOON + second, 1.0), {}, {}, requests)
+    for second, counted in ((0, rates), (30, {}), (60, {})):
+        archive.add(MachineFigures(NOON + second, 1.0), {}, {}, counted)
     archive.flush()
     for part in (one.read(Subject(app="shop"), Grid(NOON - 60, 60, 3)) for one in (archive, Archive(tmp_path))):
         assert not part.series

@@ -1,6 +1,6 @@
 """Applies random commands to a store, and prints each with the state after it: ``python applied.py SEED COUNT``.
 
-A program of its own, because ``PYTHONPATH`` says which version's ``brain`` does it.
+A program of its own, because ``PYTHONPATH`` says which version's store does it.
 """
 
 from __future__ import annotations
@@ -10,8 +10,11 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from argosy_core.store import auth, kv, tree  # noqa: F401 - in version 0.1 they register their commands
-from argosy_core.store.store import Store
+try:
+    from argosy_core.store.store import Store
+except ModuleNotFoundError:  # an earlier release
+    from brain import auth, kv, tree  # noqa: F401 - in version 0.1 they register their commands
+    from brain.store import Store
 
 NAMES = ("a", "b", "c")
 

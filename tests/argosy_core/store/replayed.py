@@ -1,6 +1,6 @@
 """Applies entries to a snapshot, and writes the result as a snapshot: ``python replayed.py SNAPSHOT ENTRIES OUT``.
 
-A program of its own, because ``PYTHONPATH`` says which version's ``brain`` does it.
+A program of its own, because ``PYTHONPATH`` says which earlier release does it.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ from ...test_tidy import ROOT
 
 
 def applied(source: Path) -> list[str]:
-    """Random commands, each with the state after it, as the ``brain`` of one version does it."""
+    """Random commands, each with the state after it, as the store of one version does it."""
     done = subprocess.run(
         [python_for(source), str(Path(__file__).with_name("applied.py")), "1", "10000"],
         env={**os.environ, "PYTHONPATH": str(source)},

@@ -44,7 +44,7 @@ from ..cluster import alive
 
 pytestmark = pytest.mark.slow("It checks what the simulator replaces, and needs no cluster.")
 thorough = pytest.mark.thorough("It waits in real time.")
-ROOT = Path(shim.__file__).parents[2]
+ROOT = Path(shim.__file__).parents[3]
 SLEEP = ["/bin/sleep", "1000"]
 #: A main process that logs SIGTERM and keeps running.
 DEAF = ["/bin/sh", "-c", "trap 'echo heard' TERM; echo up; while :; do sleep 0.05; done"]

@@ -207,8 +207,12 @@ def unaccounted(names, section, renamed: str, left_out: str) -> set[str]:
 
 
 def test_every_key_of_the_store_is_exported_or_left_out():
-    root = Path(fleet.__file__).parent.parent
-    source = "".join(path.read_text() for folder in ("fleet", "actors") for path in (root / folder).rglob("*.py"))
+    root = Path(__file__).parents[3]
+    source = "".join(
+        path.read_text()
+        for folder in ("argosy_core/rules", "actors", "argosy/control")
+        for path in (root / folder).rglob("*.py")
+    )
     found = re.findall(r'(?:b"/_argosy/|\b(?:INGRESS|NETWORK|NOTIFY|STORAGE) \+ b")([a-z-]+)', source)
     assert len(set(found)) > 50
     assert set(found) - {key for keys in KEYS.values() for key in keys.split()} == set()

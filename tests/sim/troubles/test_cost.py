@@ -10,7 +10,7 @@ import pytest
 from actors import pace
 from actors.operator.command import Command
 from argosy.control.handlers.monitoring import pages, troubles
-from argosy.control.state import pages as pages_module
+from argosy.control.state import pages as record_pages
 from argosy.control.troubles import index
 from argosy.control.troubles.availability import failover
 from argosy.control.troubles.doctor import limits, network, precautions
@@ -33,7 +33,7 @@ TURNS = [
     (troubles, "TURN_MACHINES", 8),
     (troubles, "TURN_TROUBLES", 2),
     (index, "TURN_KEYS", 4),
-    (pages_module, "TURN_RECORDS", 4),
+    (record_pages, "TURN_RECORDS", 4),
     (limits, "TURN_ROWS", 4),
     (precautions, "TURN_UNITS", 8),
     (failover, "APPS_MAX", 2),

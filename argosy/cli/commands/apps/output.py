@@ -12,8 +12,7 @@ from argosy_core.rules.apps.wording import command_for_order
 from argosy_core.rules.causes import Cause
 from argosy_core.rules.unitfile import names
 
-from ...apps import interruptions as interruptions_module
-from ...apps import sites
+from ...apps import interruptions, sites
 from ...apps.plan_report import Detail, PlanReport
 from ...apps.progress import Followed, about_pull, follow_to_end
 from ...output import show
@@ -78,16 +77,16 @@ def follow_release(session: ClientSession, report: PlanReport, no_block: bool) -
             click.echo(line)
     finally:  # The release goes on after Ctrl-C or a timeout, so its warnings still matter.
         report.print_warnings()
-    interruptions = []
+    outages = []
     if followed is not None:
         followed.print_warnings()
         if HAS_ROUTES in (plan.facts or ()):
-            interruptions = interruptions_module.of_release(session, plan.app, has_failed=state == "failed")
+            outages = interruptions.of_release(session, plan.app, has_failed=state == "failed")
     remedy = f"'{command_for_order(plan.app, 'start-first')}' avoids that" if plan.could_start_first else ""
     if as_json:
-        seen = {"sites": to_builtins(site_list), "interruptions": to_builtins(interruptions), "state": state}
+        seen = {"sites": to_builtins(site_list), "interruptions": to_builtins(outages), "state": state}
         print_json(report.as_json() | seen | outcome)
-    elif cost := interruptions_module.describe(interruptions, remedy):
+    elif cost := interruptions.describe(outages, remedy):
         click.echo(show.cell(cost))
     if followed is not None and followed.release.state == "failed":
         if not as_json and _has_failed_in_overlap(plan, followed.release):

@@ -17,7 +17,7 @@ from ...call import Call
 from ...state.backup_histories import history_of
 from ...state.standby_copies import reported_copies
 from ..app import apps
-from ..machine import name as name_module
+from ..machine import name as cluster_name
 from .doctor import check_application
 from .figures import recent_requests
 from .troubles import list_troubles
@@ -38,7 +38,7 @@ async def show_status(call: Call, args: StatusArguments) -> AppStatus:
         await _note_routes(call, [status])
     if not args.since:
         with suppress(ArgosyError):  # The rest of the status is useful even if this host cannot read its store.
-            status.cluster = (await name_module.show(call, Arguments())).name
+            status.cluster = (await cluster_name.show(call, Arguments())).name
             status.backups = await _backup_reach(call, args.name)
             status.standby_copies = [] if status.clone_of else await _standby_copies(call, args.name)
             if args.requests and status.sites:

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from actors.operator.verbs.monitoring import figures as figure_verbs
 from actors.operator.verbs.monitoring.figures import PartArguments, SeriesArguments
-from argosy_core.rules.figures import requests as requests_module
+from argosy_core.rules.figures import requests as request_figures
 from argosy_core.rules.figures import series
 from argosy_core.rules.figures.board import Board
 from argosy_core.rules.figures.series import (
@@ -110,8 +110,8 @@ async def show_series(call: Call, args: SeriesArguments) -> Series:
         await call.actor.sleep(0)
     if args.app:
         requests = await _sum_of_requests(call, parts, grid)
-        found.requests = series.rounded(requests_module.by_step(requests))
-        found.average_requests = requests_module.average(requests)
+        found.requests = series.rounded(request_figures.by_step(requests))
+        found.average_requests = request_figures.average(requests)
     found.series = series.rounded(found.series)
     found.machines.sort()
     return found
@@ -123,7 +123,7 @@ async def recent_requests(call: Call, app: str, notices: list[str]) -> RequestFi
     grid = await _grid(call, _units(call.fleet, SeriesArguments(app=app)), now - RECENT_S, now, RECENT_S // STEP_S_MIN)
     ingresses = _ingresses(call.fleet, notices)
     parts = await _ask(call, ingresses, Subject(app=app), grid, notices, _STATUS_ANSWER_S)
-    return requests_module.average(await _sum_of_requests(call, parts, grid))
+    return request_figures.average(await _sum_of_requests(call, parts, grid))
 
 
 async def _grid(call: Call, units: list[str], since: float, until: float, points: int) -> Grid:

@@ -12,7 +12,7 @@ from argosy_core.rules.workloads import Activity, Exchange
 
 from ...machine.processes import descendants, stat_fields
 from ...units import listeners
-from . import backends as backends_module
+from . import backends
 from .volume_writes import VolumeWrites
 
 #: The fields of ``/proc/PID/stat`` with the ticks in user mode and in the kernel, counted after the command's name.
@@ -62,12 +62,12 @@ def measure(pid: int, writes: VolumeWrites | None = None) -> Activity:
     connections = frozenset(socket.inode for socket in outgoing if socket.peer_port not in _NO_DATABASES)
     rows = {row["ino"]: row for row in _read_sockets(pid) if row.get("ino") in connections} if connections else {}
     peers = _unix_peers(pid, processes)
-    backends = backends_module.serving({row["local"]: inode for inode, row in rows.items()}, peers)
+    serving = backends.serving({row["local"]: inode for inode, row in rows.items()}, peers)
     awaiting = {inode for inode, row in rows.items() if _pauses(row).awaits_answer}
-    awaiting.update(inode for inode, backend in backends.items() if backend.is_busy)
-    exchanges = {inode: Exchange(backend.wakeups, backend.wakeups) for inode, backend in backends.items()}
+    awaiting.update(inode for inode, backend in serving.items() if backend.is_busy)
+    exchanges = {inode: Exchange(backend.wakeups, backend.wakeups) for inode, backend in serving.items()}
     exchanges.update((inode, _exchange(row)) for inode, row in rows.items())
-    databases = frozenset(socket.inode for socket in own if socket.peer_port in _DATABASES).union(backends)
+    databases = frozenset(socket.inode for socket in own if socket.peer_port in _DATABASES).union(serving)
     return Activity(
         cpu_s={process: count / os.sysconf("SC_CLK_TCK") for process, count in ticks.items()},
         connections=connections.union(peers.values()),

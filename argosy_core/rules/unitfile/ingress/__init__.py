@@ -3,5 +3,5 @@
 ``routes.py`` parses the host name and path, or the TCP port. ``route_options.py`` parses the options after it and
 defines their stored form, and ``passwords.py`` reads the users of ``password-secret=``. Host names and paths end up
 in HAProxy's files and commands, so they are limited to characters that have no meaning there. The rules that
-concern the rest of the unit are in ``fleet/unitfile/directives/routes.py``. Read ``routes.py`` first.
+concern the rest of the unit are in ``../directives/routes.py``. Read ``routes.py`` first.
 """

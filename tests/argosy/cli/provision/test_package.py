@@ -117,13 +117,13 @@ def test_relocation_keeps_the_offsets_in_a_program() -> None:
 
 def test_neither_passwords_beside_examples_nor_foreign_modules_reach_a_machine() -> None:
     own, foreign = "a.cpython-315-x86_64-linux-gnu.so", "a.cpython-313-x86_64-linux-gnu.so"
-    program = dict.fromkeys(("a.py", own, foreign, "cli/example_files/wordpress/.env"), File())
+    program = dict.fromkeys(("a.py", own, foreign, "argosy/cli/example_files/wordpress/.env"), File())
     assert set(package.runnable(program, "amd64")) == {"a.py", own}
     assert set(package.runnable(program, "arm64")) == {"a.py"}
 
 
 def test_a_checkout_from_windows_has_the_same_files(tmp_path: Path) -> None:
-    root = Path(package.__file__).parents[2]
+    root = Path(package.__file__).parents[3]
     names = ["deploy/debian/postinst", "deploy/argosy.service", "argosy/cli/main.py", "docs/images/console-unit.png"]
     checkout = ["git", "-c", "core.autocrlf=true", "checkout-index", f"--prefix={tmp_path}/", *names]
     subprocess.run(checkout, cwd=root, check=True)
@@ -132,5 +132,5 @@ def test_a_checkout_from_windows_has_the_same_files(tmp_path: Path) -> None:
 
 
 def test_no_script_of_the_package_has_carriage_returns() -> None:
-    name = "cli/deploy_files/debian/postinst"
+    name = "argosy/cli/deploy_files/debian/postinst"
     assert package.runnable({name: File(b"#!/bin/sh\r\n", 0o755)}, "amd64") == {name: File(b"#!/bin/sh\n", 0o755)}

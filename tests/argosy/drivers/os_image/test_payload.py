@@ -25,7 +25,7 @@ def test_the_tree_is_archived_reproducibly_with_a_mount_for_each_folder(tmp_path
 
 def test_argosys_files_have_no_tests_and_no_paths_of_this_machine() -> None:
     names = dict(payload.own_files()).keys()
-    assert names >= {"argosy/cli/main.py", "cli/example_files/hello/hello@.service"}
+    assert names >= {"argosy/cli/main.py", "argosy/cli/example_files/hello/hello@.service"}
     assert not [
         name for name in names if name.startswith("tests/") or name.endswith(("direct_url.json", ".pyc", ".pth"))
     ]

@@ -12,13 +12,13 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
 
-_EARLIER = "argosy_core.rules.unitfile", "fleet.syntax", "fleet.container_arguments"
+_EARLIER = "fleet.unitfile", "fleet.syntax", "fleet.container_arguments"
 _PRESENT = (
     "argosy_core.rules.unitfile.parser",
     "argosy_core.rules.unitfile.syntax",
     "argosy_core.rules.container.arguments",
 )
-unitfile, syntax, engine_arguments = map(import_module, _EARLIER if find_spec("fleet.syntax") else _PRESENT)
+unitfile, syntax, engine_arguments = map(import_module, _EARLIER if find_spec("fleet") else _PRESENT)
 
 
 def plain(value: Any) -> Any:
