@@ -28,7 +28,7 @@ LAYERS: dict[str, set[str]] = {
     "actors": _BELOW_ARGOSY,
     "argosy.packages": set(),
     "argosy.drivers": {"argosy.packages", "argosy_core.rules", "kernel", "metrics"},
-    "argosy.control": _BELOW_ARGOSY,
+    "argosy.control": {*_BELOW_ARGOSY, "argosy.drivers"},
     "argosy.gateway": {*_BELOW_ARGOSY, "argosy.drivers", "argosy.control"},
     "argosy.host": {*_BELOW_ARGOSY, "argosy.drivers", "argosy.control", "argosy.gateway"},
     "argosy.cli": {

@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 
 from argosy_core.rules.records import RolloutPhase
-from argosy_core.rules.unitfile.directives.update_policy import PARALLEL_MAX
+from argosy_core.rules.unitfile.directives.rollout_policy import PARALLEL_MAX
 
 from .. import turns
 from ..hollow import LOOK_S, LOST_SHARE

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from ..records import RolloutPolicy
 from ..unitfile import syntax
 from ..unitfile.container import compose_starts
-from ..unitfile.directives.update_policy import PARALLEL_MAX
+from ..unitfile.directives.rollout_policy import PARALLEL_MAX
 from ..unitfile.spec import RESTART_WITH, SERVES_WITHOUT, START_AFTER, START_REQUIRES
 from .context import COMPLETED, HEALTHY, Context, Unit
 from .model import EXTENSION, Dependency, Health, RestartPolicy

@@ -20,7 +20,7 @@ from ..causes import Cause
 from ..records import RolloutKind, RolloutPhase, RolloutPolicy, RolloutRecord
 from ..records.rollouts import RolloutFailure
 from ..unitfile import names
-from ..unitfile.directives.update_policy import PARALLEL_MAX
+from ..unitfile.directives.rollout_policy import PARALLEL_MAX
 from .census import Census, Target, deadline_start
 from .health import SETTLE_S
 from .migrations import Migrations

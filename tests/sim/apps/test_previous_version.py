@@ -10,7 +10,7 @@ import pytest
 
 from argosy_core.rules.deploy import rollout
 from argosy_core.rules.deploy.census import Target
-from argosy_core.rules.unitfile.directives.update_policy import policy
+from argosy_core.rules.unitfile.directives.rollout_policy import policy
 from kernel.sim import Faults, World
 
 from ...previous import python_for, unpack_previous

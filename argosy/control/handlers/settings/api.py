@@ -15,12 +15,12 @@ from kernel.errors import BadRequest
 
 from ...call import Call
 from ...state.volumes import all_copies
-from . import cluster_steps, ingress_steps
-from .app_steps import AppPlanner
-from .backup_steps import plan_backup
 from .planner import Planner
-from .route_steps import refuse_shared_routes
 from .stored import StoredSettings
+lazy from . import cluster_steps, ingress_steps
+lazy from .app_steps import AppPlanner
+lazy from .backup_steps import plan_backup
+lazy from .route_steps import refuse_shared_routes
 
 #: What one application costs, in the characters that :class:`Pace` counts.
 _APPLICATION_CHARS = 20_000

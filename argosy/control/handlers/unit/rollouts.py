@@ -16,7 +16,7 @@ from argosy_core.rules.conflicts import Kind, Request
 from argosy_core.rules.deploy import rollout
 from argosy_core.rules.records import ROLLOUTS, RolloutKind, RolloutPhase, RolloutRecord, UnitVersion, key_of, name_in
 from argosy_core.rules.unitfile import first_versions, names
-from argosy_core.rules.unitfile.directives.update_policy import policy
+from argosy_core.rules.unitfile.directives.rollout_policy import policy
 from argosy_core.rules.volumes.writes import second_writers
 from argosy_core.store import commands
 from kernel.errors import BadRequest, Failed, Missing

@@ -22,7 +22,7 @@ from ..spec import (
     UnitSpec,
 )
 from . import command_lines, conditions, constraints, files, ignored, limits, routes, values, volume_storage
-from .update_policy import policy
+from .rollout_policy import policy
 from .values import LIMITS, integer
 
 #: Sets a value in the spec; raises ``ValueError``.

@@ -16,7 +16,7 @@ from argosy_core.rules.deploy.census import Census
 from argosy_core.rules.deploy.migrations import Migrations
 from argosy_core.rules.deploy.rollout import Phase, Policy, Target
 from argosy_core.rules.records import RolloutRecord
-from argosy_core.rules.unitfile.directives.update_policy import policy
+from argosy_core.rules.unitfile.directives.rollout_policy import policy
 
 from ....work import TOLERANCE, Compared, growth
 
