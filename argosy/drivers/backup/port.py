@@ -1,4 +1,4 @@
-"""The real :class:`argosy_core.rules.backups.jobs.Backups`, in the host process."""
+"""The real :class:`argosy_core.rules.backups.port.Backups`, in the host process."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ from .release_checks import running_versions
 from .release_chunks import slots_of
 from .release_rollouts import halt
 from .releases import read_channel
-from .rollout_policy import change_boot_record
+from .update_policy import change_boot_record
 
 #: Seconds that a machine has to answer. It may have to read its other slot first.
 _ANSWER_S = 60.0
