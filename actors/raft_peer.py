@@ -1,5 +1,4 @@
-"""The Raft peer is the actor that connects the pure Raft algorithm in ``argosy_core/store/raft.py`` to disk, network
-and clock.
+"""The Raft peer connects the pure algorithm in ``argosy_core/store/raft.py`` to disk, network and clock.
 
 It owns this host's log, its snapshots and its replica of the store. It exchanges Raft messages with the other peers,
 commits commands on behalf of local actors, and serves reads, watches and leases. It may be killed at any moment,

@@ -9,6 +9,9 @@ an ``async`` handler to get a reply (see :mod:`kernel.task`).
 
 When an actor fails, its supervisor replaces it with a new instance, called an *incarnation*. The mailbox and all
 references to the actor survive. The timers, coroutines and callbacks of the old incarnation are dropped.
+
+Unlike in Pykka, asking an actor that has ended raises ``ActorDeadError`` instead of waiting forever, and a handler that
+blocks to wait for an answer gets an error at once. Messages that a mailbox drops are counted.
 """
 
 from __future__ import annotations

@@ -121,11 +121,10 @@ def test_the_index_has_every_page() -> None:
     assert not {page for page in (ROOT / "docs").glob("*/*.md") if page.parent.name != "decisions"} - linked
 
 
-@pytest.mark.parametrize("name", ["architecture.md", "deployment.md"])
-def test_the_source_files_that_a_page_names_exist(name: str) -> None:
-    text = (ROOT / "docs" / "internals" / name).read_text()
-    named = re.findall(r"`((?:actors|brain|cli|fleet|gateway|host|kernel|runners)/[\w/]+(?:\.py|/))`", text)
-    assert named and not [path for path in named if not (ROOT / path).exists()]
+def test_the_source_files_that_a_page_names_exist() -> None:
+    source = re.compile(rf"`((?:{'|'.join(PACKAGES)})/(?:[\w/]+(?:\.py|\.js|/))?)`")
+    named = {(str(page.relative_to(ROOT)), path) for page in PAGES for path in source.findall(page.read_text())}
+    assert named and not [(page, path) for page, path in sorted(named) if not (ROOT / path).exists()]
 
 
 def test_the_index_of_decisions_lists_each_subject_by_its_title() -> None:

@@ -55,7 +55,7 @@ FLOORS = """
     backups.errors leader network ingress storage standby
     unit unit_manager machine figures update
 """.split()
-#: The same for ``argosy/control/``.  The floors, which docs/internals/architecture.md explains, are set apart.
+#: The same for ``argosy/control/``.  Empty lines set its larger groups apart.
 CONTROL_FLOORS = """
     first_versions seen unknown_arguments access refusals audit fleet_mirror clone_guard call hold
 

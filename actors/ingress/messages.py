@@ -31,8 +31,9 @@ class ReleaseProxy:
 
 @dataclass(frozen=True, slots=True)
 class ShowAnswers:
-    """Request the recent successes and errors of each route, as
-    :class:`~argosy_core.rules.ingress.outages.server_errors.Answers`.
+    """Request the recent successes and errors of each route.
+
+    The reply is :class:`~argosy_core.rules.ingress.outages.server_errors.Answers`.
     """
 
 

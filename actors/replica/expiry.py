@@ -1,6 +1,10 @@
 """Expires leases and keys, and keeps the log's time.  A part of the Raft peer.
 
 Only the leader expires anything, and it does so through the log.
+
+*Log time* is the leader's clock, which never goes back in the log. The renewals of leases are kept in the leader's
+memory, and are answered when a quorum has confirmed that it still leads. An idle cluster therefore writes nothing to
+the log.
 """
 
 from __future__ import annotations

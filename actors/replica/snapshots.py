@@ -3,6 +3,8 @@
 A part of the Raft peer.  No snapshot is held whole: pieces go from the store to the disk or to a
 follower as they are read, and from the leader into a new store and to the disk as they arrive.  So
 heartbeats and writes continue meanwhile, and a full disk delays only snapshots.
+
+A snapshot is made after about 100,000 entries or 64 MB of log, and less often in a large store or with a long history.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 The replica changes before an actor gets the events.  Until the actor has taken a change, the window shows the version
 that the change has replaced: the actor sees exactly what a copy would show.
+
+Read a window over several turns with :func:`scan`, never with ``list``.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Connects the pure state machine of a service (``argosy_core/rules/service.py``) to the real processes or container of
-a unit.
+"""Connects the pure state machine of a service (``argosy_core/rules/service.py``) to a unit's processes or container.
 
 Those are called the unit's *workload*. Its events are fed into the state machine, whose actions are carried out as
 commands, signals and timers. Whether the unit may run on this machine is decided by the unit manager, never here.

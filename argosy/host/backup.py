@@ -50,8 +50,9 @@ class _Exchanged(msgspec.Struct):
 
 
 class LocalHost:
-    """Implements :class:`argosy.drivers.backup.job.Host` and ``Snapshots`` with the Unix socket in the host's
-    directory.
+    """Implements :class:`argosy.drivers.backup.job.Host` and ``Snapshots``.
+
+    It uses the Unix socket in the host's directory.
     """
 
     def __init__(self, base: Path, dump_s: float = DUMP_S) -> None:

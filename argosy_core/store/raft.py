@@ -12,6 +12,9 @@ in this order:
 
 Everything that promises durability (a vote, an acknowledged append, the leader's own
 acknowledgement) is in ``after_sync``, so a leader can send entries before its own disk has them.
+
+Appends are pipelined, and ReadIndex requests are batched. It also has leadership transfer, learners and joint
+consensus.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Every attack of ``tests/attacks.py`` at once, every two seconds: ``python -m bench.store.attack_child HTTP
-TRANSPORT``.
+"""Every attack of ``tests/attacks.py`` at once, every two seconds.
 
+Run it as ``python -m bench.store.attack_child HTTP TRANSPORT``.
 With ``--yielding``, its session gets the lowest priority.
 """
 

@@ -1,8 +1,9 @@
 """Brings the image of each service to the machine that would run it next, so that a move waits for no download.
 
-The scheduler says which machines those are (``successors.py``), and ``argosy_core/rules/images/standby.py`` decides
-which of them fetch. This actor asks the machines, and stores who has each image, and which units of a drain must still
-wait. The standby of an only voter gets the image of every unit, because a takeover may bring it all of them.
+The scheduler says which machines those are (``../scheduling/successors.py``), and
+``argosy_core/rules/images/standby.py`` decides which of them fetch. This actor asks the machines, and stores who has
+each image, and which units of a drain must still wait. The standby of an only voter gets the image of every unit,
+because a takeover may bring it all of them.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ from .volume_markers import mark_volumes
 
 
 class UpdatePhases:
-    """Machine updates take part in a pass at these points. The subclass in ``updates/`` fills them in."""
+    """Machine updates take part in a pass at these points. The subclass in ``../updates/`` fills them in."""
 
     def review(self, turn: Pass, now: float) -> None:
         """Tell updaters whether their machines can be drained, and whether the services that have left work."""

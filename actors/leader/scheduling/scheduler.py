@@ -152,7 +152,7 @@ class Staying:
 class CoreScheduler(ViewKeeper):
     """This actor reconciles the placements with the desired units and the live machines, while its host leads."""
 
-    #: A host runs the subclass in ``updates/scheduler.py``, which adds its phases here.
+    #: A host runs the subclass in ``../updates/scheduler.py``, which adds its phases here.
     UPDATE_PHASES: ClassVar[type[UpdatePhases]] = UpdatePhases
 
     def __init__(self, ports: Ports, raft_ref: Any, collector: Ref | None = None) -> None:

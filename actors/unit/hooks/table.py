@@ -1,4 +1,8 @@
-"""The list of all hooks."""
+"""The list of all hooks.
+
+List a new hook after those that it relies on. A service of ``Type=simple`` counts as started at once, so make it
+``Type=exec`` if the hook may delay it, as ``argosy_core/rules/unitfile/rules.py`` does for secrets.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""The real :class:`argosy_core.rules.ingress.proxy.Proxy`: it runs the blocking driver on a thread, which exists only
-if needed.
+"""The real :class:`argosy_core.rules.ingress.proxy.Proxy`.
+
+It runs the blocking driver on a thread, which exists only if needed.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""Run by path, as ``python -I -S argosy/drivers/systemd LEASE_FILE GROUP FOLDER``: see
-:mod:`argosy.drivers.systemd.fence`.
+"""Starts the program in :mod:`argosy.drivers.systemd.fence`.
+
+It is run by its path, as ``python -I -S argosy/drivers/systemd LEASE_FILE GROUP FOLDER``.
 """
 
 import os

@@ -1,9 +1,9 @@
 """Reads the logs of units across rotated files.
 
-A unit's folder has ``log`` and its older parts ``log.1`` and so on (see ``shim/log.py``), each line
-with a timestamp; ``runs`` has the start time of each invocation.  When the unit leaves, the files are appended to its
-kept log (``kept_logs.py``).  A position names the file by the time of its first line, so that a follower loses nothing
-when the log is rotated or moved (an inode would not do: it may be reused).
+A unit's folder has ``log`` and its older parts ``log.1`` and so on (see ``../shim/log.py``), each line with a
+timestamp; ``runs`` has the start time of each invocation. When the unit leaves, the files are appended to its kept log
+(``kept_logs.py``). A position names the file by the time of its first line, so that a follower loses nothing when the
+log is rotated or moved (an inode would not do: it may be reused).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """What all sessions of operators inside a unit share: bounded buffers for input and output, and the exit status.
 
-Output is read no faster than it is fetched.  ``processes/session.py`` and
-``argosy/drivers/containers/access/session.py`` connect a session to its command.
+Output is read no faster than it is fetched. ``../processes/session.py`` and ``../containers/access/session.py`` connect
+a session to its command.
 """
 
 from __future__ import annotations

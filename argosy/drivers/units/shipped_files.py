@@ -47,8 +47,9 @@ def root_of(base: Path) -> Path:
 
 
 class ShippedFiles:
-    """Implements :class:`argosy_core.rules.files.layout.UnitFolders`, with one thread that starts when it is first
-    needed.
+    """Implements :class:`argosy_core.rules.files.layout.UnitFolders`.
+
+    It has one thread, which starts when it is first needed.
     """
 
     def __init__(self, root: Path, boot_id: str) -> None:

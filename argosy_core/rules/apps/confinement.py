@@ -214,8 +214,9 @@ def written_by_file(unit: str, text: str) -> set[Storage]:
 
 
 def _shared_files(spec: UnitSpec) -> set[Storage]:
-    """The containers of a machine share one copy for each source and owner
-    (``argosy/drivers/units/writable_files.py``).
+    """The containers of a machine share one copy for each source and owner.
+
+    See ``argosy/drivers/units/writable_files.py``.
     """
     sources = (file.source for file in spec.files if file.mount == WRITABLE)
     return {Storage(FILE, source, owner_of(spec.file_versions.get(source, ""))) for source in sources}

@@ -289,7 +289,7 @@ class Backup:
     def unit(self, keep: int = KEEP) -> str:
         """The file of the service that makes one backup, and deletes those beyond the last ``keep``.
 
-        It reads live files, and is only for machines that cannot run those of ``backup_jobs.py``.
+        It reads live files, and is only for machines that cannot run those of ``jobs.py``.
         """
         script = _BACK_UP.format(
             volume=self.volume, tag=ROOT_TAG, incomplete=INCOMPLETE_TAG, staging=STAGING_PREFIX, keep=keep

@@ -52,7 +52,8 @@ UNIT_COLUMNS: Columns = {
 }
 MACHINE_COLUMNS: Columns = dict.fromkeys(("cpu", "cpus", "memory_bytes", "memory_total_bytes", "load"), Rule.LEVEL)
 DISK_COLUMNS: Columns = {"free_bytes": Rule.LOW, "size_bytes": Rule.PEAK}
-#: The responses of an application in a second: all, the 5xx, and those in each bucket of ``response_times.py``.
+#: The responses of an application in a second: all, the 5xx, and those in each bucket of
+#: ``../ingress/haproxy/response_times.py``.
 REQUEST_COLUMNS: Columns = dict.fromkeys(("all", "5xx", *(f"bucket_{number}" for number in range(10))), Rule.SHARE)
 
 

@@ -86,7 +86,8 @@ class RolloutRecord(Record, frozen=True, kw_only=True, omit_defaults=True):
     cause: str = ""  # why it returns to the old version
     #: once a target has passed its monitoring, the next is changed as soon as the one before is healthy
     overlaps: bool = False
-    #: the jobs that must complete before anything is changed, each with the hash of its file; see ``gates.py``
+    #: the jobs that must complete before anything is changed, each with the hash of its file;
+    #: see ``../deploy/gates.py``
     jobs: dict[str, str] = {}
     launches: tuple[str, ...] = ()  # units that are started when they have
     skips_old: bool = False  # it is of a job whose old version has completed: a rollback does not run that again

@@ -26,7 +26,7 @@ class FormerVolume(Record, frozen=True):
 
 
 #: The id and the name under which 0.3.0 sees the replicated storage as a machine.
-#: See ``actors/leader/scheduling/downgrade.py``.
+#: See ``actors/leader/scheduling/volume_markers.py``.
 STORAGE_ID = "-"
 STORAGE_NAME = "the replicated storage"
 

@@ -21,7 +21,8 @@ lazy from .directives.volume_storage import VolumeStorage
 
 #: Keys of [Unit] that name other units.
 RELATIONS = "Wants Requires Requisite BindsTo PartOf Upholds Conflicts Before After OnFailure OnSuccess".split()
-#: Keys of [X-Argosy] that name services: units, or templates that stand for their instances.  See ``start_order.py``.
+#: Keys of [X-Argosy] that name services: units, or templates that stand for their instances.
+#: See ``../scheduling/ordering/start_order.py``.
 START_AFTER = "StartAfter"
 START_REQUIRES = "StartRequires"
 RESTART_WITH = "RestartWith"

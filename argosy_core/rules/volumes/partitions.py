@@ -1,7 +1,7 @@
 """Which units with storage keep running without their machine's lease.
 
-Only a stored file with the stamp of ``dialect.py`` does: a unit that an earlier version has deployed stays as it is.
-See docs/decisions/failover.md#a-container-can-follow-its-storage.
+Only a stored file with the stamp of ``../unitfile/dialect.py`` does: a unit that an earlier version has deployed stays
+as it is. See docs/decisions/failover.md#a-container-can-follow-its-storage.
 """
 
 from __future__ import annotations

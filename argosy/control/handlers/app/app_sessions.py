@@ -1,4 +1,4 @@
-"""Commands that open sessions in the containers of applications; ``sessions.py`` carries their streams."""
+"""Commands that open sessions in the containers of applications; ``../unit/sessions.py`` carries their streams."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 1. :func:`offer` reserves room for an archive, and tells the client which pieces are missing.
 2. :func:`put` stores each of them.
-3. ``state/shipped_files.py`` lets a unit file name the archive only if it is complete.
+3. ``argosy/control/state/shipped_files.py`` lets a unit file name the archive only if it is complete.
 
 A crash leaves an archive that no unit names. A repeated command sends only the rest, and otherwise the archive is
 removed after ``GRACE_S``.

@@ -56,7 +56,7 @@ async def put(call: Call, args: SetArguments) -> bool:
         offer = SecretOffer(round(call.wall(), 3), is_substitute=version != own_version)
         steps.append(await encrypted_put(call, version, value))
         steps.append(commands.put(key_of(SECRET_VERSIONS, version), offer.dump()))
-    if not await call.transaction([], steps):  # see ``clone_guard.py``
+    if not await call.transaction([], steps):  # see ``argosy/control/clone_guard.py``
         raise ReplicaError(OVERLOADED, f"the clone that {name} belongs to is being changed right now; try again")
     return not args.confirms or all(version == own_version for version in restored)
 

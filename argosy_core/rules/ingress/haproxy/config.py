@@ -1,7 +1,8 @@
 """The files and the runtime commands of HAProxy 2.6 and later.
 
-Users' host names and paths have only the alphabet that ``routes.py`` accepts, and ``route_rules.py`` escapes their
-options.  Backends and servers are named by digests.  All paths are relative to the proxy's directory.
+Users' host names and paths have only the alphabet that ``argosy_core/rules/unitfile/ingress/routes.py`` accepts, and
+``route_rules.py`` escapes their options. Backends and servers are named by digests. All paths are relative to the
+proxy's directory.
 """
 
 from __future__ import annotations

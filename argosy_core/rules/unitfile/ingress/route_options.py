@@ -95,7 +95,9 @@ class RouteOptions(Record, frozen=True, omit_defaults=True):
     fails_open: bool = False  # instances whose checks fail get the requests while there is no healthy one
     delivers_abandoned: bool = False  # a held request is forwarded even if its client has left
     auth: SignOn | None = None
-    is_preview: bool = False  # its instances run a branch's code on production's data; see ``preview_rules.py``
+    #: Its instances run a branch's code on production's data; see
+    #: ``argosy_core/rules/ingress/haproxy/preview_rules.py``.
+    is_preview: bool = False
     has_wildcard_certificate: bool = False  # the previews of a domain share it
     hold_s: int = 0  # for which requests wait for a service; 0: the default, as for the next one
     finish_s: int = 0  # for which requests in flight delay a stop
