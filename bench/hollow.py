@@ -1,7 +1,7 @@
 """What a voter pays for a large fleet.  ``python -m bench.hollow --size 1000x10000`` prints the figures of a size.
 
-All processes of the fleet (``hollow_fleet.py``) share this machine's processors: look at the processor time of the
-machines before blaming the voters for a time.
+All processes of the fleet (``fleets/hollow_fleet.py``) share this machine's processors: look at the processor time of
+the machines before blaming the voters for a time.
 """
 
 from __future__ import annotations

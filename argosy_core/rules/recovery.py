@@ -65,9 +65,7 @@ class Notes(msgspec.Struct, frozen=True, omit_defaults=True):
     was_healthy: bool = False  # of a container that heals: it has passed its health check in this run
     has_served: bool = False  # of a unit that may fail open: it has passed its check, perhaps before a crash
     host_name: str = ""  # as in its placement
-    awaited: str = (
-        ""  # by the extra checks of a starting container; see ``argosy_core/rules/container/start_checks.py``
-    )
+    awaited: str = ""  # by the extra checks of a starting container; see ``container/start_checks.py``
     is_on_trial: bool = False  # it was started beside a previous run, on this machine or another
     open_ports: tuple[int, ...] | None = None  # of a container, once they have been looked at
     #: Whether a start that may migrate is waiting to be ready, and whether one has been. Both outlast restarts.

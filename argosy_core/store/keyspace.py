@@ -155,9 +155,7 @@ class Keyspace:
         self.dirs: SortedDict[str, Dir] = SortedDict()
         self.expiries: list[tuple[int, str]] = []  # heap of (log time ms, path); lazily pruned
         self.images: list[Reading] = []
-        self.auth_cache: tuple[bytes, Any] | None = (
-            None  # the auth state (argosy_core/store/auth.py), stored and parsed
-        )
+        self.auth_cache: tuple[bytes, Any] | None = None  # the auth state (``auth.py``), stored and parsed
         self._differences: dict[int, Difference] = {}  # by past revision, the most recently used one last
         self._changes: list[Change] = []
         self._superseded = 0  # bytes, by these changes

@@ -38,7 +38,8 @@ ROWS = ["Store", "Actors", "Transport", "Fleet", "Locks", "Processes", "Ingress"
 DATA_S = 25.0
 #: Has data only after a unit was moved from a lost machine.
 AFTER_A_LOSS = "argosy_scheduler_recovery_seconds_bucket"
-#: Have data only with containers and memory limits; ``test_container_units.py`` checks these metrics.
+#: Have data only with containers and memory limits.
+#: ``tests/real/containers/test_container_units.py`` checks these metrics.
 OF_CONTAINERS = re.compile(r"argosy_unit_(memory_limit|network)")
 #: Metrics that the watched cluster lacks; test_storage_alerts.py has the rules of the storage.
 ABSENT = re.compile(f"{OF_CONTAINERS.pattern}|argosy_storage_|argosy_clone_")

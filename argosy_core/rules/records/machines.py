@@ -71,9 +71,7 @@ class MachineRecord(Record, frozen=True):
     architecture: str = ""  # as systemd names it
     systemd: str = ""  # its version; empty where another init system runs
     supervisor: str = ""  # what runs its units: ``systemd`` or ``built-in``; empty: not known
-    network: str = (
-        ""  # whether containers can join the private network; see ``argosy_core/rules/network/attachments.py``
-    )
+    network: str = ""  # whether containers can join the private network; see ``../network/attachments.py``
     engine: bool = True  # it can have containers, or has some
     engine_version: str | None = None  # empty while no engine answers; None: its version does not report it
     system: str = ""  # the hash of the running system image; empty on a machine without one
@@ -95,9 +93,7 @@ class MachineRecord(Record, frozen=True):
     closes_keys: bool = False  # its configuration has open-keys = false
     opens_keys: bool = False  # its configuration has open-keys = true
     lacks_programs: bool = False  # a program of its private network fails, so other machines are preferred
-    engine_settings: tuple[
-        str, ...
-    ] = ()  # those that are not honoured; see ``argosy_core/rules/container/engine_settings.py``
+    engine_settings: tuple[str, ...] = ()  # those that are not honoured; see ``../container/engine_settings.py``
     subnets_max: int = 1  # of the private network, with those that it could still take
 
 

@@ -1,6 +1,6 @@
 """Faults under load: whatever happens to members, nothing acknowledged is lost and no read is stale.
 
-Every test has its own members, and clients that record a history (see ``load.py``). Each test's docstring states
+Every test has its own members, and clients that record a history (see ``../load.py``). Each test's docstring states
 the guarantee under its fault.
 """
 

@@ -4,7 +4,7 @@ The tests are the steps of one story, in order.  The workstation has its downloa
 beforehand, since it has no route out.  Replicated storage needs one release of Debian on all machines, so it is left to
 ``test_rented_server.py``.
 
-`make test-all` installs WordPress only once, in ``install/test_wordpress.py``.  Here the tutorial's commands deploy
+`make test-all` installs WordPress only once, in ``../install/test_wordpress.py``.  Here the tutorial's commands deploy
 ``small_blog/`` in its place.
 """
 

@@ -74,7 +74,7 @@ WRITERS = {
 }
 #: It takes several commands to get there, so a test of its own has this one.
 PUSH = "image.push"
-#: These need a Compose project with an ingress, so ``previews/test_authorized_writes.py`` has them.
+#: These need a Compose project with an ingress, so ``../previews/test_authorized_writes.py`` has them.
 PREVIEWS = ("app.open-preview", "app.remove-preview")
 #: These act on a machine, or only answer.  Their handlers check the caller's rights themselves.
 OTHERS = set(
