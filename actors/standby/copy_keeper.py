@@ -1,7 +1,10 @@
 """Keeps a copy of each local volume of a cluster's only voter on its standby, as of the newest backup.
 
 It reads only this host's own store, and no other machine waits for it.
-See docs/decisions/backups.md#a-standby-deletes-a-copy-only-on-evidence.
+
+Once the repository is lost, a copy may be the last one. An empty or older repository may just be an absent share, so it
+neither deletes a copy nor sets it back. The store must show that the volume or its backups have ended, or a later
+backup of the application must lack the volume.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Carries a rebuild out.  Each step looks at the cluster first, so the whole can be interrupted and repeated."""
+"""Carries a rebuild out.  Each step looks at the cluster first, so the whole can be interrupted and repeated.
+
+A rebuild does not finish while a missing application may have backups, because the next rebuild would not know of that
+application. The given repository replaces the saved address, which could lead to an old machine.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 The live release is observed first. The new release must then listen on the same ports, and answer the requests for its
 routes in the same way.
+
+Requests go only to the clone and follow no redirect, because even a GET may change data. The live release is watched
+equally long, so that no image is blamed for a service that restarts inside the seal anyway. The routes of unchanged
+services count too, because a proxy's answer is often the only sign of a broken backend.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 A run has one of three purposes: to rehearse a deployment, to rehearse and apply an image update, or to verify a backup,
 which the code calls a *drill*. The first two deploy to production if the rehearsal passes. A step ends the run early by
 raising :class:`Ended`.
+
+The unit files are stored once and deployed twice, so a tag that moves meanwhile cannot reach production. The
+transaction that begins the release checks the run, so a canceled run deploys nothing, and a new leader cannot deploy
+twice. A new leader makes a new clone, because it cannot know what an interrupted test has done.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 They find new images, check that those fit the existing data and can be tested, make sure that a backup allows a way
 back, and word the notification of the outcome. An update that a rule stops is *held*.
+
+The backup is made after the rehearsal, so that a rollback loses fewer writes. An operator's update makes none, because
+whoever can make backups can push older ones out.
 """
 
 from __future__ import annotations

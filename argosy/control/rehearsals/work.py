@@ -2,6 +2,9 @@
 
 It sends commands on a user's behalf, stores the task's progress, and stops the task when it is no longer wanted. The
 user is called the *sponsor*: the person who asked for the run or set up its schedule.
+
+The sponsor's grant is looked up for each step, so that a revocation stops schedules. It never counts for a higher role
+than it had at the request.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 restic never uploads data again that its index lists, so one damaged file would spoil every later backup too.  A repair
 takes the damaged data out of the index.  The next backup then saves it again, which also mends the earlier ones.
+
+The position of the checks is stored in the repository, so that all applications share the work.
 """
 
 from __future__ import annotations

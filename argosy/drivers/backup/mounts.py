@@ -2,6 +2,8 @@
 
 The mounts are read-only, and exist only for one thread and the programs that it starts, so they end with this process.
 Unlike a hard link, a mount changes nothing in the file, and the application can still rename and delete it.
+
+restic cannot read the live directory instead, because that would include files from after the pause.
 """
 
 from __future__ import annotations

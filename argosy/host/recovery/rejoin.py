@@ -1,7 +1,10 @@
 """A machine that a recovery has left behind joins the recovered cluster, as a new member with its old name.
 
 Nothing changes until the cluster has admitted the machine.  From then on, a file says what is left to do, and every
-start continues with that.  See docs/decisions/backups.md#a-lost-machine-returns-as-a-new-one.
+start continues with that.
+
+The machine gets a new id and certificate, because the old ones mark what it did in the replaced cluster. Only a token
+with which the host has never run starts this, because ``host.toml`` keeps the token of the first join.
 """
 
 from __future__ import annotations

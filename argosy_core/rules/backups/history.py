@@ -1,4 +1,7 @@
-"""What the store remembers of an application's backups, so that a status need not open their repository.  Pure."""
+"""What the store remembers of an application's backups, so that a status need not open their repository.  Pure.
+
+Later damage, or a deletion by hand, therefore shows only after the next backup.
+"""
 
 from __future__ import annotations
 

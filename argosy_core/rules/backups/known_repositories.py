@@ -2,6 +2,9 @@
 
 The mount point of an absent share looks like a place where no backup was ever made.  A new repository there would take
 all further backups onto the root disk, so the cluster creates one only at an address that is new to it.
+
+Only commands create repositories, because a service runs unattended, and on an agent it cannot read these records.
+Another repository at a known address only causes a warning, because people rotate disks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""The settings of a schedule of backups, and which backups they keep.  Pure."""
+"""The settings of a schedule of backups, and which backups they keep.  Pure.
+
+Clusters may share a repository, and ``restic forget`` cannot tell whose backups it deletes. So each snapshot has tags
+with its cluster's id and its policy. A service gets the policy in a variable, because an earlier version ignores that,
+whereas an unknown option would make its backups fail.
+"""
 
 from __future__ import annotations
 

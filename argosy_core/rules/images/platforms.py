@@ -1,6 +1,8 @@
 """What a cluster runs of an index: the images for its own platforms.  Pure.
 
-See docs/decisions/clones.md#updates-compare-images-not-indexes.
+An index gets a new digest whenever any platform is rebuilt. Releases still name the index, so that one file serves
+every architecture, but updates compare the images in it. An index is rejected if it would bring a rejected image to any
+architecture, because a rebuild for one does not repair another.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """What becomes of the volumes of a lost machine that joins the recovered cluster.  Pure.
 
-See docs/decisions/backups.md#a-lost-machine-returns-as-a-new-one.
+They are renamed, which needs no room. An application that still waits for all its volumes gets them back instead,
+because they are its newest data, and may be its only data.
 """
 
 from __future__ import annotations

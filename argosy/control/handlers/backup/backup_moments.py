@@ -1,6 +1,10 @@
 """Commands with which the service of a backup gets snapshots of all its replicated volumes from one moment.
 
 This is step 3 in ``argosy/cli/apps/backups/backup.py``, which says what a crash leaves behind.
+
+The services that read the volumes start seconds apart, so all snapshots are taken first. If the readers coordinated the
+pause, it would last until the slowest had started. A backup whose volumes are of different moments is not marked
+unsafe, because a restore would then prefer an older one.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Fills a recorded clone and begins its first release, in the background on the voter that has planned it.
 
 Whatever goes wrong, the clone is removed: by this task, or by the leader if this host is lost.
+
+An interrupted copy is not resumed, because that would mix data of two moments. A copy is not a volume operation, so it
+takes no slot from a restore of production.
 """
 
 from __future__ import annotations

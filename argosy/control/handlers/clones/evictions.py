@@ -1,4 +1,7 @@
-"""Finds the preview that stands in the way of a clone, so that a rehearsal evicts only those whose room it can use."""
+"""Finds the preview that stands in the way of a clone, so that a rehearsal evicts only those whose room it can use.
+
+Free disk space is checked only after memory and replicated storage, so previews may have made room for those in vain.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The commands that create, renew and remove previews."""
+"""The commands that create, renew and remove previews.
+
+A new preview first starts production's release, without routes. Its migrations then count as done, and the URL never
+shows production's code.
+"""
 
 from __future__ import annotations
 

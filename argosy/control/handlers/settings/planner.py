@@ -1,4 +1,8 @@
-"""What the plans of all sections share: the comparison of settings, the checks of secrets, and the result."""
+"""What the plans of all sections share: the comparison of settings, the checks of secrets, and the result.
+
+Credentials come only from secrets that an administrator has set, and never from a reserved name, so that a changed
+endpoint cannot receive the stored token.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Plans the stored routes of an application, as a deployment of its live release with other routes."""
+"""Plans the stored routes of an application, as a deployment of its live release with other routes.
+
+The routes are changed in the live unit files, because a checkout may have other changes, and a CI job for settings has
+none. The step fails if another release has gone live since the plan, because it would undo that release.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,11 @@
 """What the store remembers of clones that are gone, or were never made.  Pure.
 
 Times are in seconds since 1970.
-See docs/decisions/clones.md#a-clones-name-inherits-nothing.
+
+Logs and deployments find their target by name, so a name that is used twice could connect two applications. An expired
+or refused clone keeps its name for a week. Otherwise a late ``app deploy --name trial`` would create an unsealed
+application with real credentials. Old logs are hidden by their time instead of being deleted, which would destroy
+evidence, and would have to wait for machines that are off.
 """
 
 from __future__ import annotations

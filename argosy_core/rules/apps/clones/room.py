@@ -1,6 +1,8 @@
 """Whether there is room for a clone, and when it must give that room back.  Pure.
 
 A clone is admitted with twice the reserve at which it is evicted, so that it does not evict itself.
+
+No storage is promised to a clone, so it never causes the refusal of a deployment or a snapshot.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
 """Checks services that have no health check, by comparison with the live release.
 
 This module decides what can be compared, which images must be held back, and what counts as a difference.  Pure.
-See docs/decisions/clones.md#comparison-with-the-live-release.
+
+Most Compose files have no health checks, so the live release serves as the specification. Only the class of an HTTP
+status is compared, because pages change with every version. That proves less than a health check, so it needs the
+option ``--compare``.
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ Local volumes have no snapshots, so this backup is what ``app rollback --data`` 
    release needs neither the client, nor a caller who may make backups.
 3. That service reports its backup, which ends the wait. If it fails or takes too long, the leader stops it. The release
    then goes on and raises an alert, or fails if the backup was required.
+
+Retention counts these backups separately, or a day of deployments would replace a month of history.
 """
 
 from __future__ import annotations
