@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from importlib import import_module
-from pkgutil import iter_modules
+from pkgutil import walk_packages
 
 import pytest
 
@@ -45,6 +45,6 @@ def test_forwarded_arguments_omit_their_defaults() -> None:
 
 
 def test_each_verb_is_declared_once_and_has_a_handler() -> None:
-    modules = [import_module(f"{verbs.__name__}.{module.name}") for module in iter_modules(verbs.__path__)]
+    modules = [import_module(module.name) for module in walk_packages(verbs.__path__, f"{verbs.__name__}.")]
     declared = [value.name for module in modules for value in vars(module).values() if isinstance(value, Verb)]
     assert sorted(declared) == sorted(COMMANDS)

@@ -8,7 +8,7 @@ from functools import cache
 from importlib import import_module
 from importlib.util import resolve_name
 from pathlib import Path
-from pkgutil import iter_modules
+from pkgutil import walk_packages
 from typing import get_type_hints
 
 import msgspec
@@ -134,8 +134,8 @@ def test_the_commands_do_not_index_answers_by_string() -> None:
 
 def test_a_verb_declares_the_type_that_its_handler_returns() -> None:
     different = set()
-    for module in iter_modules(verbs.__path__):
-        for verb in vars(import_module(f"{verbs.__name__}.{module.name}")).values():
+    for module in walk_packages(verbs.__path__, f"{verbs.__name__}."):
+        for verb in vars(import_module(module.name)).values():
             if isinstance(verb, TypedVerb):
                 msgspec.msgpack.Decoder(verb.answer)  # It rejects a type that cannot be read.
                 if verb.answer != get_type_hints(COMMANDS[verb.name].run)["return"]:

@@ -4,7 +4,7 @@ The section is that of Quadlet, Podman's format for containers under systemd. ``
 words (``words.py``), and ``assembly.py`` passes them to the handlers in ``keys.py`` and ``engine_keys.py``, which
 fill a ``ContainerSpec`` (``section.py``). That happens when the file is read, and again when all variables are
 known. The client appends ``.volume`` and ``.network`` files to the unit's text (``companions.py``), so the cluster
-stores nothing else. ``powers.py`` says what each key gives a container of its machine, and an operator may write
-only the keys that are listed for operators. ``legacy.py`` must not change, because stored units depend on it. Read
-``section.py`` first, and then ``reading.py``.
+stores nothing else. ``powers.py`` says what access to its machine each key gives a container, and an operator may
+write only the keys that are listed for operators. ``legacy.py`` must not change, because stored units depend on it.
+Read ``section.py`` first, and then ``reading.py``.
 """

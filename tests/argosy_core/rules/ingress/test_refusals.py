@@ -13,5 +13,5 @@ NAMED = re.compile(r'(?:_refuse\(\s*"|set-var\(txn\.reason\) str\(|set_var\("txn
 
 def test_the_rules_and_the_table_name_the_same_refusals() -> None:
     """Without a row, the request log would show the bare word."""
-    sources = Path(refusals.__file__).parent.glob("*.py")
+    sources = Path(refusals.__file__).parents[1].rglob("*.py")
     assert {word for source in sources for word in NAMED.findall(source.read_text())} == set(refusals.REFUSALS)
