@@ -1,4 +1,8 @@
-"""Follows what a machine's proxy must serve: routes, endpoints and certificates."""
+"""Follows what a machine's proxy must serve: routes, endpoints and certificates.
+
+One watch covers all endpoints. One for each service would mean thousands of long polls, and lose the order on which
+confirmations rely.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@ The unit's state marks its endpoint record and drops its announcement.  The stop
 ingresses have confirmed it, and the delay is over, or else at the limit.  The fence does not pass through here.
 
 A unit that routes need first keeps serving while the routes that depend on it finish their requests in flight.
+
+The endpoint record stays, with a random number, because a deleted record could not ask for a confirmation. The number
+keeps an old confirmation from counting. The ingresses are listed after the commit, so any that is missed will find
+the endpoint withdrawn.
 """
 
 from __future__ import annotations

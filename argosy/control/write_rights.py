@@ -2,6 +2,11 @@
 
 ``Call.change`` passes every change of the store by a caller who is no administrator through :func:`authorize`.  The
 decision rests on the records that are written, whichever command has made them.  A key without a rule is refused.
+
+An operator can make a release fail, which brings back the live one. So the live release's routes and privileged
+containers count even while their units are replaced. A transaction that relies on other routes requires that none has
+changed since the check. Otherwise two commands could each remove one of the last two protected units.
+
 See docs/decisions/security.md#writes-are-authorized-in-one-place.
 """
 

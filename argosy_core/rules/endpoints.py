@@ -1,4 +1,8 @@
-"""What a unit's endpoint record contains, and which records other machines may rely on."""
+"""What a unit's endpoint record contains, and which records other machines may rely on.
+
+The record shares the transaction and the lease of the unit's state, so it costs no further log entry. A list kept by
+the leader would cost a second write, and name a lost machine until the leader reacts.
+"""
 
 from __future__ import annotations
 

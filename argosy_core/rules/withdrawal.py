@@ -1,4 +1,9 @@
-"""How long a unit keeps running after it was taken out of the traffic, before a planned stop."""
+"""How long a unit keeps running after it was taken out of the traffic, before a planned stop.
+
+Clients of a virtual address get a fixed delay. Their confirmations would cost thousands of writes, and the kernel
+cannot tell an idle connection from an open request. The wait is limited, because a stop must not depend on the quorum
+or on the longest download.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """The real :class:`argosy_core.rules.steering.ports.Providers`.
 
 The providers' libraries are loaded when they are first used.
+
+No error repeats a provider's message, because that can contain credentials.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Compares a whole zone before and after Argosy's changes."""
+"""Compares a whole zone before and after Argosy's changes.
+
+A difference is reported but not undone, because it may be a person's edit.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""A DNS zone at any of Lexicon's providers.  See docs/decisions/ingress.md#dns-updates-are-exact."""
+"""A DNS zone at any of Lexicon's providers.
+
+Some providers match names by substring, some misspell the apex, and none passes on flags such as Cloudflare's proxy.
+So Argosy selects each record itself, and deletes it by its ID. Where an ID stands for all values of a name, it
+deletes by value, once the provider's own search has found nothing else. Write access is proved with a TXT record, so
+that a failure halfway affects no site.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,10 @@
 """Divides the ACME challenges of a host name between the cluster and a service that orders its own certificate.
 
+Whoever answers challenges gets a certificate for every path, so a wildcard and a host name with two applications are
+refused. The leader stores the token of its own order, and the ingresses answer only that one. Asking the service
+first would let a service that answers every token block the cluster's renewals. If the ACME server asks an ingress
+that is cut off from the store, the order fails and is repeated.
+
 See docs/decisions/ingress.md#a-service-orders-its-own-certificate.
 """
 

@@ -1,6 +1,7 @@
 """For how long a route holds its visitors, and for how long its requests in flight delay a stop.  Pure.
 
-See docs/decisions/ingress.md#one-stop-has-one-budget.
+Only a site's owner knows how long its clients wait, so the times are route options. A long ``finish=`` extends the
+hold of every route of the stop, because they all wait for it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The unit and the files of keepalived, which elects the holder of the floating address by VRRP, without the store."""
+"""The unit and the files of keepalived, which elects the holder of the floating address by VRRP, without the store.
+
+It uses unicast, which works where multicast does not. Version 2 of VRRP is slower than 3, but its password keeps out
+containers, which share their machine's address. Every agent can read that password.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,13 @@
 The scheduler writes it when it stops the service's only instance, for a move, a release, a restart or an operation on
 its volume, and ends it when the service is back.
 
+Three limits end a pause independently. Any leader ends the record when the hold is spent. Each ingress does the same
+by its own clock, without a quorum. HAProxy drops a pause that its host does not renew.
+
+The awaited service may call its own site while it starts, so its requests are not held. It is recognized by its
+addresses, because exempting all containers would also exempt the visitors of every tunnel. A CDN or a NAT can hide
+the address, so a failed start ends the pause too.
+
 See docs/decisions/ingress.md#a-planned-stop-pauses-the-routes-that-need-it.
 """
 

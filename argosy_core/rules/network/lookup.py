@@ -1,4 +1,8 @@
-"""What a DNS name means to a client, according to a machine's table."""
+"""What a DNS name means to a client, according to a machine's table.
+
+Bare names are answered directly, because musl ignores search domains with Docker's ``ndots:0``. Unknown names below
+``.internal`` are forwarded, because companies and clouds use that domain too.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,8 @@ from .records import Mode, NetworkConfig
 SUBNET_PREFIX = 24
 #: Ranges for containers and services; a new cluster takes the first pair that is free.  The first two have 8,192
 #: subnets each, and their services lie outside the /10 to which they can be widened.  The last has 256.
-#: See docs/decisions/network.md#default-ranges-leave-room-to-widen.
+#: A /10 from the start would hide twice as many of the user's addresses.  10.192.0.0/16 is common in templates for
+#: AWS, and 10.93.0.0/16 lies between the usual ranges of Podman and Kubernetes.
 DEFAULT_RANGES = (
     ("10.128.0.0/11", "10.193.0.0/16"),
     ("10.32.0.0/11", "10.93.0.0/16"),

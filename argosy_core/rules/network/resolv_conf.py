@@ -1,4 +1,7 @@
-"""The settings of a DNS client (resolv.conf(5)): those of the machine, and those that its units get."""
+"""The settings of a DNS client (resolv.conf(5)): those of the machine, and those that its units get.
+
+Units get no second name server. musl takes the first answer, and another machine does not know the client's networks.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Decides which machines take part in the private network, and with which subnets.
 
 An agent may write anything into its own :class:`PeerRecord`.  What others pass to their kernels is checked here.
+
+A full machine gets a further subnet, because Docker cannot widen a network under running containers.
 """
 
 from __future__ import annotations

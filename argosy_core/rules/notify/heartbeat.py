@@ -1,6 +1,8 @@
 """The heartbeat: a URL that the cluster calls for as long as it could report a problem.
 
-See docs/decisions/monitoring.md#the-heartbeat.
+A call follows a linearizable read, which proves the quorum without a write. Calls go on while a site is down, or one
+long problem would hide the death of the cluster. A redirect is a failure, because a login page would answer 200. A
+copy of the cluster does not call, because it would hide the failure of the original.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The advice that an administrator has accepted for good.  Pure."""
+"""The advice that an administrator has accepted for good.  Pure.
+
+An accepted id hides only advice, never a failure with the same id. ``one-server`` ends with a second machine, so that
+an early decision does not hide a later cluster's lack of voters.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """Decides which troubles are the expected result of planned work, and so raise no alarm.
 
 Work excuses only what it has displaced, and each rule yields an :class:`Excuse`, which has a limit.
+Troubles are marked and not dropped, so that a deployment does not resolve an outage that was reported. An excuse
+lasts a little longer than its drain or reboot lock, because update agents release the lock at boot.
 See docs/decisions/monitoring.md#alerts-are-rare-and-complete.
 """
 

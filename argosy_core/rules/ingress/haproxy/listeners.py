@@ -1,4 +1,8 @@
-"""The parts of HAProxy's configuration that face clients and balancers, whatever the route."""
+"""The parts of HAProxy's configuration that face clients and balancers, whatever the route.
+
+The PROXY protocol is never detected automatically, or a visitor could send its header through a balancer that sends
+none.
+"""
 
 from __future__ import annotations
 

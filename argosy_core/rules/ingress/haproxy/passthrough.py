@@ -2,6 +2,10 @@
 
 While there is such a route, a TCP frontend has the HTTPS port and reads the server name in each handshake.  It hands
 all other connections to the HTTPS frontend, through a socket and with the client's address in a PROXY header.
+
+The ingress does not decrypt and encrypt again, because the unit would lose client certificates and the TLS-ALPN
+challenge. All names of one port need the same protections, because a client can name one host in the handshake and
+another in the request.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
 """How HAProxy asks a login service about each request of a route with ``auth=``.
 
 The question enters HAProxy again, so that the login service's instances are balanced, checked and withdrawn like those
-of a route.  See docs/decisions/ingress.md#sign-on-before-a-route.
+of a route.
+
+A rule after the Lua action refuses every request that the action has not admitted, so an error in Lua fails closed.
+No answer is cached, because a cache would admit a user who has signed out. HAProxy's SPOE would need an agent that
+speaks its protocol, and the usual login services do not.
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
 """How HAProxy holds a request while its route is paused or has no server.  HAProxy 2.6 has no rule that waits.
 
 See docs/decisions/ingress.md#the-waiting-room-is-a-queue.
+
+The room cannot see a client leave, because the route's backend lies between them and must not pass a disconnect on.
+So a request for a waiting route takes a relay that does end with its client, and the room watches that relay in a
+stick table. The frontend first waits briefly, so that a beacon's disconnect has arrived and keeps it out of that
+relay. HAProxy 3 notices it only in the relay, so the room also ignores a disconnect in the first second.
 """
 
 from __future__ import annotations
