@@ -1,6 +1,11 @@
 """Loads the rules of :mod:`argosy_core.rules.network.rules`, and loads them again when something else changes them.
 
 It blocks.
+
+A change by differences would not repair a chain or set that somebody has flushed. So the kernel's count of
+transactions is compared with this process's own. That count does not name the table, so Docker and fail2ban also
+cause reloads. Subscribing to events instead would make the kernel build a message for each element of every program's
+sets.
 """
 
 from __future__ import annotations
