@@ -1,6 +1,10 @@
 """Keeps the last instances of a route while their machine is lost.
 
 See docs/decisions/failover.md#the-last-instance-keeps-its-traffic.
+
+Keeping an instance must not turn a held request into a failed one. So the ingress uses it only once it has passed
+another check, and never if a successor could take its volume away. It is dropped when its machine returns or is
+removed, because other units may then get its address.
 """
 
 from __future__ import annotations

@@ -1,6 +1,16 @@
 """Tells a slow machine from a dead one by asking its kernel.  A part of the Raft peer, on the leader.
 
-It never changes what a renewal has promised to the fence.  Why that is safe:
+It never changes what a renewal has promised to the fence.
+
+A later end of a lease is safe, because an answer to a knock never moves the fence's deadlines. The beginning of a stall
+is stored, so a new leader does not start the grace period again. A refused knock means that the host process has died,
+and the lease ends on time.
+
+An earlier end is safe if no fence relies on the lease (see ``needs_fence``). The leader must have applied all that is
+committed, and queue the revocation in the same turn. The claim of any later exclusive unit then follows it in the log,
+and fails.
+
+Each knock is a new connection, because an established one retransmits only about four times in three seconds. See
 docs/decisions/failover.md#the-leader-asks-a-silent-machines-kernel.
 """
 

@@ -3,6 +3,9 @@
 Every client that can write is in the volume's record, because it is recorded before it mounts and removed only after
 its fence or a clean detachment.  A block volume's new client is recorded only if the record still lists exactly the
 clients that were fenced for it.  No step relies on a clock: a machine may freeze between any two.
+
+A client attaches only after the fence. Its map then contains the fence, and an OSD answers it only once it has that map
+too. Only the recorded client writes, also to format or restore.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
 """The one verdict on what a machine that holds its lease can still do.  Without the lease, it can do nothing.
 
 Detectors decide when a fault has lasted long enough, and store their evidence.  This module alone interprets that
-evidence, and needs no clock.  See docs/decisions/failover.md#one-verdict-for-each-machine.
+evidence, and needs no clock.
+
+If each component read the evidence itself, they would disagree: the scheduler might avoid a stuck machine while the
+floating address stays on it. The verdict is computed rather than stored, so it cannot lag. It ends no lease, and so has
+no part in the guarantee of one writer.
 """
 
 from __future__ import annotations

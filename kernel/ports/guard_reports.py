@@ -2,7 +2,7 @@
 
 A report is one short line on a new TCP connection to a voter's transport port.  It needs neither the host process nor a
 disk, and it passes a network that drops large packets, which a TLS handshake would not.  Only the hash of its token is
-in the store.  See docs/decisions/failover.md#evidence-ends-the-grace-period.  The guard imports this module: standard
+in the store.  See docs/decisions/failover.md#the-guards-reports.  The guard imports this module: standard
 library only.
 """
 

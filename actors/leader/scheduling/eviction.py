@@ -2,7 +2,8 @@
 
 A phase of the scheduler only notices that a unit should move, and asks :func:`evict`. That applies the guards, chooses
 the next machine, and records the cause. So a guard against an outage or a loss of data holds for every cause of a move.
-See docs/decisions/failover.md#one-function-begins-every-move.
+
+What remains to be done after a move is stored with it, as its *sequel*, so that a new leader can go on from there.
 """
 
 from __future__ import annotations

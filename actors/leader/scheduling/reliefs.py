@@ -1,7 +1,10 @@
 """Moves a service by starting it on its next machine first, and stopping the old instance when the new one works.
 
 For that time the unit has two placements. The new one is on trial, and says which one it relieves, so a new leader goes
-on with it. See docs/decisions/failover.md#a-planned-move-starts-first.
+on with it.
+
+A release or a restart ends a relief, and the move begins again afterwards. Otherwise four containers could run. A drain
+keeps a failing relief, because its state and its log explain the failure, and it may recover.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Moves a service without data off a machine from which it cannot reach the rest of its application.
 
-See docs/decisions/failover.md#broken-paths.
+An application that is whole on an isolated machine stays, because it may still be serving visitors there.
 """
 
 from __future__ import annotations

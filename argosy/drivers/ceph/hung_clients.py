@@ -2,6 +2,8 @@
 
 Their requests cannot be aborted, so the processes that wait for them never end.  systemd would spend 90 s on each
 signal that it sends them.  All settings here are in ``/run``, and end with the boot.
+
+The clients get no ``osd_request_timeout``, because that would fail writes during an outage.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 As for the Raft peer, a renewal is answered only if a quorum was still in the leader's term after it arrived.  So any
 later leader is elected later, and gives the lease its full TTL.  This leader is bound by :meth:`LeaseKeeper.promise`.
+
+The stand-in acts for a leader only once that has applied an entry of its own term, and with it all revocations by
+earlier leaders.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""How long a stalled machine keeps its lease; see docs/decisions/failover.md#evidence-ends-the-grace-period.  Pure."""
+"""How long a stalled machine keeps its lease.  Pure.
+
+A kernel that answers shows that a machine is there, not that its services work. So two kinds of evidence end the grace
+period. A container that is down counts only with a witness, or an outage of the storage would cost a stalled machine
+all its units. The container guard waits for no disk or other process, so its silence means that the whole machine is
+stuck. No lease ends before its TTL, so wrong evidence causes at worst an ordinary failover.
+"""
 
 from __future__ import annotations
 

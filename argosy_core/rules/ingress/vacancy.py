@@ -1,7 +1,9 @@
 """The part of keepalived's check that keeps a machine which was cut off from taking an address that is in use.
 
 Such a machine hears no VRRP, so it cannot tell whether it is the last survivor.  It asks the network instead, until it
-has its lease again: see docs/decisions/failover.md#the-fence-has-two-enforcers.
+has its lease again.  It uses ARP or NDP, which firewalls for IP do not drop.
+
+A router that answers ARP for unused addresses keeps a survivor from taking the address.
 """
 
 from __future__ import annotations

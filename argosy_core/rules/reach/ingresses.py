@@ -1,4 +1,7 @@
-"""Compares ingresses by the routes for which they can connect to an instance."""
+"""Compares ingresses by the routes for which they can connect to an instance.
+
+It compares the sets of routes. Comparing their numbers would take one site down to bring two others up.
+"""
 
 from __future__ import annotations
 

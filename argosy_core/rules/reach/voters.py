@@ -1,4 +1,9 @@
-"""Judges which members of the store the voters reach. A member renews its lease only through the leader."""
+"""Judges which members of the store the voters reach. A member renews its lease only through the leader.
+
+A successor of the leader must reach every member that anybody reaches, so it has no reason to pass the leadership on.
+The voters also probe each other while all is well, because a broken link between two followers would show only when the
+leader is lost.
+"""
 
 from __future__ import annotations
 

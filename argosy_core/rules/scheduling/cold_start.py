@@ -2,6 +2,9 @@
 
 Machines do not boot at the same speed. If units failed over as soon as half were back, that half would run everything.
 Times are monotonic seconds.
+
+If the leader fails just after most machines have rebooted, a stalled machine can delay the failover by up to three
+minutes.
 """
 
 from __future__ import annotations

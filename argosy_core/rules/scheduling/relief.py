@@ -1,6 +1,6 @@
 """Judges a *relief*: the instance of a service that starts on its next machine while the old one still serves.  Pure.
 
-See docs/decisions/failover.md#a-planned-move-starts-first.
+A file's ``start-first`` does not extend to a writable volume here, because two machines would have two copies of it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The exceptions to the brake: the loss of one whole site or provider, and a release by an administrator."""
+"""The exceptions to the brake: the loss of one whole site or provider, and a release by an administrator.
+
+A cluster with a large main site and two small ones exists to survive exactly the loss that engages the brake. A release
+stores machines instead of a time, so it outlasts a change of leader, and does not cover the next outage.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 A machine whose requests go unanswered has a *doubt*.  Other machines then act as *witnesses*: they write to the
 storage, and testify if that works.  See docs/decisions/failover.md#a-machine-without-engine-or-storage.  Pure.
+
+If a testimony is newer than its doubt, the machine tries a new connection, and a synced write through each mount. It
+gives up its volumes only if both fail while the testimony still stands.
 """
 
 from __future__ import annotations

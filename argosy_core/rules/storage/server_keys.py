@@ -1,4 +1,7 @@
-"""Derives the keys of Ceph's users from one secret, so that every step of the set-up can be repeated."""
+"""Derives the keys of Ceph's users from one secret, so that every step of the set-up can be repeated.
+
+The keys are not rotated.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 This concerns movable volumes, unnamed volumes and written files. A service always waits for any other local volume.
 See docs/decisions/volumes.md#written-data-waits-for-its-machine.
+
+A volume without a report from its machine counts as written.
 """
 
 from __future__ import annotations

@@ -23,6 +23,7 @@ _PROBES_AT_ONCE = 4
 class Images:
     """The images of one pool.  They have no exclusive lock.
 
+    Clients pass that lock to each other, and one that wakes up may blocklist its rightful holder.
     See docs/decisions/storage.md#the-next-machine-fences-the-last.
     """
 

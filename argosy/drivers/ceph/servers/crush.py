@@ -1,7 +1,10 @@
 """Makes Ceph's CRUSH map follow the storage's record. The methods block, and each step can be repeated.
 
-The hosts stay in Ceph's default tree, and are linked into a second one, which groups them by failure domain. See
-docs/decisions/storage.md#sites-are-a-second-tree.
+The hosts stay in Ceph's default tree, and are linked into a second one, which groups them by failure domain.
+
+Building that tree moves no data, and reverting restores the former places. Moving the hosts within one tree would
+reshuffle the data at every step, and a host without a site would leave some data with two copies. Ceph's stretch mode
+is not used, because it needs four copies, and still a third site.
 """
 
 from __future__ import annotations

@@ -1,8 +1,14 @@
 """Keeps a monitor that cannot join the quorum from disrupting the other monitors, and from holding on to clients.
 
 If its path drops large packets, its proposals arrive, but the votes for it do not, so it proposes forever.  And a
-client takes the first monitor that lets it log in, which needs no quorum.  See
-docs/decisions/storage.md#a-monitor-behind-a-broken-path-is-refused.
+client takes the first monitor that lets it log in, which needs no quorum.
+
+No election strategy prevents the first fault. So a host whose monitor is in no quorum pings the other monitors'
+machines. If one answers only small pings, and the remaining monitors are a majority, the firewall refuses that one.
+Stopping it instead would depend on the host of the broken machine, which cannot tell whether the others need it.
+
+Against the second fault, the firewall admits only the machines of the other monitors while this monitor is in no
+quorum, if one of those can be reached. No vote is lost that way.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """What Argosy's own Ceph needs as it ages (docs/decisions/storage.md#a-manager-runs-only-for-housekeeping).
 
 Any member may do it.  Each step begins with what the monitors say, and may be repeated or interrupted.
+
+The monitors elect by ``connectivity``, because with the classic strategy both ends of a broken link keep winning the
+third monitor's vote. The strategy is set in advance, since changing it needs a quorum.
 """
 
 from __future__ import annotations

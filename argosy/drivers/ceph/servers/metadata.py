@@ -1,7 +1,10 @@
 """Which metadata server should serve the shared folders.
 
 A server that becomes active adds its features to the file system for good.  Those that lack one can never take over.
-See docs/decisions/storage.md#a-newer-metadata-server-is-the-last-resort.
+
+So each server that another could replace gets ``mds_join_fs``. The monitors choose those first, and any other if none
+is left, which needs no decision by Argosy during a failure. Stopping the newer server instead would leave the volumes
+without one whenever Argosy could not react.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The result is a list of typed obstacles. A caller decides only what to do about them: say no, wait, refuse or warn.
 One that is concerned with nothing but the quorum asks :class:`Votes`, as this module does.
+
+Verdicts, reboots and retirements all ask here, so they cannot disagree about what the cluster can do without. A reboot
+waits for neither room nor local data, or a small cluster would never get its security updates.
 """
 
 from __future__ import annotations
