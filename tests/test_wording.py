@@ -1,6 +1,6 @@
 """No decision depends on the wording of one of Argosy's own messages.
 
-See docs/decisions/releases.md#a-failure-has-a-cause.
+Messages may be reworded, so programs decide by the causes in ``argosy_core/rules/causes.py``.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
-"""The causes of failures (docs/decisions/releases.md#a-failure-has-a-cause).
+"""The causes of failures.
 
 A failure has a reason, which is a sentence for people, and a cause, by which programs decide.
+
+The reason may be reworded. A failure that nothing else explains is the application's, and that cause wins among
+several, because holding back a good image costs less than deploying a bad one twice.
 """
 
 from __future__ import annotations

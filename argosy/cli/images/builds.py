@@ -1,6 +1,10 @@
 """Builds the images of ``.build`` files at the same time.
 
 Each thread runs ``docker`` for one build, and changes only that one.
+
+The classic builder does not merge equal steps that run at the same time. It would keep two results and reuse the later
+one, so the next deployment would restart an unchanged service. There, a build begins only when an earlier one has
+finished the steps that they may share.
 """
 
 from __future__ import annotations

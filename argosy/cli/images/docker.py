@@ -254,6 +254,7 @@ def build(
 
     Unless the output is shown, ``on_step`` gets the numbers of steps that the classic builder has begun.
     """
+    # Jobs that share an engine move each other's tags, so each build also gets a random one.
     own_tag = f"{_OWN_REPOSITORY}:{secrets.token_hex(12)}"
     tag_options = [f"--tag={tag}" for tag in (own_tag, *tags)]
     with ExitStack() as stack:

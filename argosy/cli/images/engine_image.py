@@ -2,6 +2,8 @@
 
 The engine asks for layers by the digests of their compressed data, and only its manifest tells which layers these are.
 Unless all are wanted, a first push declines what the engine asks about, and a second one gets what is still missing.
+
+``docker save`` would write every layer, however small the change.
 """
 
 from __future__ import annotations

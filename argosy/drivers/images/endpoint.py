@@ -1,6 +1,9 @@
 """A registry on loopback that serves one image for one pull (OCI distribution specification 1.1, "Pull").
 
 It stores nothing: each blob is passed on as it arrives from a machine that has it, and the engine verifies it.
+
+The engine pulls, because only it knows which layers it lacks; ``docker load`` may need all of them. The port is random,
+because another user could take a fixed one first.
 """
 
 from __future__ import annotations

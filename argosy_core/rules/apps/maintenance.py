@@ -1,6 +1,11 @@
 """Maintenance windows: when they open and close, and what a release stops in one.  Pure.
 
-See docs/decisions/releases.md#maintenance-windows.
+A release changes the window in the transaction of its own step, so no job starts unless the window records that.
+Unchanged services that depend on a job stop too, because they would use half-migrated data. A release waits for the
+ingresses, or a running service would accept writes after the snapshots.
+
+After a failed migration the window stays open, because Argosy cannot tell whether another release has repaired the
+data. That state belongs to the data, so it follows backups and outlives ``app remove``.
 """
 
 from __future__ import annotations

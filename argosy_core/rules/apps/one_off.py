@@ -1,6 +1,7 @@
 """Derives the unit of ``app run`` from that of a service.  Pure.
 
-See docs/decisions/releases.md#a-one-off-container-is-a-unit.
+Secrets, networks, images and volumes all follow from a placement, so a container that was started beside the scheduler
+would need a second copy of each. ``app run`` therefore stores a unit, with a lease that the client renews.
 """
 
 from __future__ import annotations

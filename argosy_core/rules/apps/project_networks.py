@@ -1,7 +1,9 @@
 """The networks that one Compose project takes from another, as in ``external: shop_default``.  Pure.
 
 Compose calls a project's network ``PROJECT_KEY``, and the cluster ``APP.KEY``.  That an application has joined the
-network of another is a stored choice (docs/decisions/compose.md#networks-work-as-under-compose).
+network of another is a stored choice.
+
+If machines resolved the name instead, creating an application would open it to others without any deployment.
 """
 
 from __future__ import annotations

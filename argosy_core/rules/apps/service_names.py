@@ -1,7 +1,10 @@
 """The names that a project gives its services, and the units that they stand for.  Pure.
 
 A unit has a *stem*, which is the name as a label in the DNS: the service ``shop_web`` of ``blog`` runs as
-``blog-shop-web.service``. See docs/decisions/compose.md#a-service-keeps-its-name.
+``blog-shop-web.service``.
+
+Unit files have no key for the service's name, because a new line would restart every service. The name is the first
+``NetworkAlias=``. A service without a network of its own has no alias, so its releases record the name.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Decides which services are replaced when they become unhealthy: those of a stack, and those that ask for it."""
+"""Decides which services are replaced when they become unhealthy: those of a stack, and those that ask for it.
+
+Healing is a value of its own, because Quadlet's ``kill`` and ``restart`` skip the grace period, and also end a
+container that is still recovering its data. Every service of a stack gets it, because the translation does not know
+whether an image has a health check.
+"""
 
 from __future__ import annotations
 

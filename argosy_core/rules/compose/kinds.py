@@ -1,6 +1,10 @@
-"""Decides whether a file is read as Compose reads it, or as Swarm does (docs/decisions/compose.md#compose-or-swarm).
+"""Decides whether a file is read as Compose reads it, or as Swarm does.
 
 The two differ in what happens to a service without a restart policy, and in whether templates are replaced.  Pure.
+
+Most files do not say which program they were written for, so a wrong guess must do little harm. Repeating a successful
+import damages data, and not restarting a crashed server takes a site down; ``Restart=on-failure`` avoids both. An
+application keeps its kind, or adding ``restart:`` to one service would change all others.
 """
 
 from __future__ import annotations

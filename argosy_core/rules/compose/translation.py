@@ -141,7 +141,7 @@ def _depended_on(context: Context, condition: str) -> set[str]:
 
 
 def _choose_stems(context: Context) -> None:
-    """Name each service's unit. See docs/decisions/compose.md#a-service-keeps-its-name."""
+    """Name each service's unit. A live service keeps its unit, because its logs and its image's volumes follow that."""
     services = context.model.services
     live = {}
     if (deployed := context.source.deployed) is not None:

@@ -3,6 +3,9 @@
 A script runs the database's own client in its container, with the credentials in that container's variables, so no
 password leaves it. The queries read only catalogs and counters, and give up instead of waiting for a lock. Each line of
 their output has a name and a value.
+
+The database is asked because sockets cannot tell a client for each step from a refused login, nor a worker's migration
+from its polling.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """What becomes of each of Docker's own settings: it works as under Compose, does not matter, or is named.  Pure.
 
 The keys are those of ``daemon.json``.  ``docs/reference/docker.md`` has the same table.
+
+A log driver that needs a server at the start is not used, because that server may have been on the lost machine in a
+failover. Nor is ``gelf``: Docker keeps no copy of a line that it could not send, so ``app logs`` would lack lines.
 """
 
 from __future__ import annotations

@@ -1,8 +1,11 @@
 """Chooses the host name of a container whose file sets none.  Pure.
 
 Programs such as RabbitMQ file their data under the host name, so the name must follow the data. Each folder that an
-instance writes to gets a *mark* with its name, and marks are copied with their folders. See
-docs/decisions/compose.md#an-instance-keeps-its-host-name.
+instance writes to gets a *mark* with its name, and marks are copied with their folders.
+
+A mark is an extended attribute. A file would make an empty volume look used, and a record in the store would have to
+follow every move, restore and clone. A name that is only found on a folder is not adopted, because it may be another
+writer's, or its data may have been abandoned on purpose.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Tells what a database's reports on locks mean for a new container. Pure."""
+"""Tells what a database's reports on locks mean for a new container. Pure.
+
+A ready run that waits for an advisory lock is not migrating: it is a spare scheduler, or the lock's holder shows the
+work. Attempts to get a lock count as one wait until something succeeds, because a migration with a ``lock_timeout``
+gives up on each.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,11 @@
 """Decides when a starting container is ready, and how often it is checked beside the checks of its engine.  Pure.
 
-See docs/decisions/releases.md#a-starting-container-is-checked-every-second.
+Docker runs the first health check a whole interval after the start, and visitors would wait for it. So the unit's
+manager runs the check itself until the engine has a verdict. The engine's ``StartInterval`` would need Docker 25, and a
+start period in which failures do not count.
+
+Without a working predecessor, one open port is enough, because a route that leads nowhere must not take down the
+service's other routes.
 """
 
 from __future__ import annotations

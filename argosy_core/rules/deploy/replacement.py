@@ -16,7 +16,8 @@ The run *works* once it has stayed ready for its ``monitor`` time.
 
 A run that is not ready by its ``deadline`` has failed. Only work on data extends that without a limit.
 
-See docs/decisions/releases.md#one-function-judges-every-replacement.
+Exits count sooner while visitors wait, so that the rollback ends within their hold. They count only while the other
+services are calm, because a restarting database would otherwise fail a good release.
 """
 
 from __future__ import annotations

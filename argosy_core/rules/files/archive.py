@@ -2,6 +2,9 @@
 
 An archive has names, content, links and the executable bit.  It has no times, owners or other permissions, so two
 checkouts of one commit give the same bytes.  Archives come from operators: :func:`unpack` trusts nothing in them.
+
+The format is not tar, because root unpacks it, and so it must be unable to express devices, hard links or set-user-ID
+bits.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Which machines' engines have the image of a service. The leader writes this, and the next leader ranks by it."""
+"""Which machines' engines have the image of a service. The leader writes this, and the next leader ranks by it.
+
+The holders are in the store, because the lost machine may be the leader.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Deletes the secrets and image tags that a Compose project's deployments have stored, and would store again.
 
-See docs/decisions/releases.md#what-a-removal-deletes.
+A removal keeps secrets unless it has ``--secrets``, because scripts and data outside the cluster may rely on them. An
+operator deletes none while a volume is kept, because the cluster may have the last copy of its password.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
 """Chooses the owner of a mounted folder or file, so that a service can write where it could on its author's computer.
 
-The owner of a checkout is an accident, and one that was chosen with ``chown`` stays
-(docs/decisions/compose.md#the-client-chooses-the-owner-of-a-mount).  Pure.
+The owner of a checkout is an accident, and one that was chosen with ``chown`` stays.  Pure.
+
+The client chooses, and writes numbers into the release. A machine that decided at each start would see only one of the
+services, could not tell a new volume from an old one, and could not warn in the plan. The live release's numbers stay
+until its units restart anyway, so that another checkout restarts no service.
 """
 
 from __future__ import annotations

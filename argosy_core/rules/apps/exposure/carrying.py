@@ -1,6 +1,11 @@
 """Carries the present choices and protections into a release.  Pure.
 
-See docs/decisions/compose.md#going-back-keeps-the-protections.
+A rollback or a restore must not open a service that has been protected since. The earlier unit files are therefore
+edited before the release begins. If a second release applied the protections, the service would be open between the
+two.
+
+A rollback returns to the earlier routes, because the bad change may be a route. The age of a backup says nothing about
+which routes are wanted. A renamed service is not guessed, because a route to the wrong service would expose it.
 """
 
 from __future__ import annotations

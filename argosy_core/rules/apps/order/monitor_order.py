@@ -3,7 +3,8 @@
 That saves a monitor time for each level of dependencies. But if a dependency then fails, its dependents have to return
 too. So the order is kept wherever that could cost data, or keep visitors waiting for longer.
 
-See docs/decisions/releases.md#monitor-times-overlap.
+A migration goes unnoticed if only the image names its database. If the old version refuses the result, the release goes
+forward.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """A pure function that gives the restart of an application the order of a release.
 
-See docs/decisions/releases.md#a-restart-has-the-order-of-a-release.
+A dependent waits until its dependency has stayed up briefly, and not for the whole ``monitor`` time, because the
+version is not new and there is nothing to roll back.
 """
 
 from __future__ import annotations

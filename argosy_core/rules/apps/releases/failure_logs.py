@@ -1,6 +1,8 @@
 """Which lines of a log belong to a failed release, and how the store keeps them.  Pure.
 
-See docs/decisions/releases.md#the-log-of-a-failed-release.
+A rollback starts the old version under the same unit name, so the end of that log explains nothing. The release records
+when its failed run began and ended, and the leader copies the run's last lines into the store, because logs rotate. The
+copy has its own key, so that it reaches only those who may read the application's logs.
 """
 
 from __future__ import annotations

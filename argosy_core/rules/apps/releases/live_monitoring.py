@@ -4,7 +4,8 @@ Its version has been live before, so its command does not wait for that time. Th
 deployment aside, and the leader goes on judging that. A failure opens the release again, and rolls it back like any
 other. Meanwhile further commands wait for the outcome (``argosy_core/rules/conflicts.py``).
 
-See docs/decisions/releases.md#monitor-times-overlap.
+If only the client left early, a script's next command would be refused, and a second ``app rollback`` would cancel the
+first.
 """
 
 from __future__ import annotations

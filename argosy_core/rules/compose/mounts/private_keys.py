@@ -1,7 +1,11 @@
 """Keeps a project's keys and secrets private in its containers, without taking them from the services that read them.
 
 An owner that somebody has chosen with ``chown`` is kept.  The owner of a checkout is an accident, so such a key goes to
-the service's user (docs/decisions/compose.md#private-keys-stay-private-and-readable).
+the service's user.
+
+Keeping a CI runner's id would lock the service out, and restart it whenever another computer deploys. Nothing tells to
+which user an unknown entrypoint changes, so all users of such a container can read the key: a wrong guess could stop
+the service.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
 """Keeps the ports of a Compose file from being open by accident.
 
 A service with only internal networks publishes nothing, a protected route closes the port that it serves, and a
-database's port is bound to the loopback address. See docs/decisions/compose.md#no-port-is-open-by-accident.
+database's port is bound to the loopback address.
+
+Published ports bypass the machine's firewall. A database is recognized by the container's port, because its image may
+have any name. A rate limit admits everybody, so it closes no port.
 """
 
 from __future__ import annotations

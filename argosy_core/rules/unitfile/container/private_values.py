@@ -1,7 +1,7 @@
 """The secret in which a Compose service keeps the values of its variables that are not written in its file.  Pure.
 
 It is one JSON object for all of them, so that a long ``env_file`` costs one secret. Each variable keeps its line in the
-unit file, with a placeholder for its value (docs/decisions/compose.md#variables-from-outside-the-file-are-private).
+unit file, with a placeholder for its value.
 """
 
 from __future__ import annotations
