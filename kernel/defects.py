@@ -3,6 +3,9 @@
 A handler that catches every exception, so that its actor can go on, passes the exception to :func:`report_if_defect`.
 A defect is then logged, counted in ``argosy_actor_defects``, and shown to the tests. Nothing in here ever stops an
 actor or a host.
+
+A defect that fails a request is reported where it occurs, because another host gets only an error code. The log omits
+an error's text if that could quote a secret.
 """
 
 from __future__ import annotations

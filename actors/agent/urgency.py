@@ -1,4 +1,8 @@
-"""Decides which events and writes of agents come first, and which a busy voter may put off."""
+"""Decides which events and writes of agents come first, and which a busy voter may put off.
+
+Placements, orders, leases and stalls are sent at once. New endpoints and network members are collected briefly, because
+every answer makes a machine reload its rules.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Decides whether an agent of a large fleet should leave the leader, or a follower that has too many agents."""
+"""Decides whether an agent of a large fleet should leave the leader, or a follower that has too many agents.
+
+An agent leaves the leader only once two followers are current and have room. A single follower would have to serve the
+whole fleet while every commit waits for it. An agent leaves a crowded follower with a chance that equals the share of
+the surplus, so the moves need no coordinator.
+"""
 
 from __future__ import annotations
 

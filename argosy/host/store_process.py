@@ -1,6 +1,8 @@
 """The life cycle of a process that has a transport, the store and its API. The program ``etcd`` runs just this.
 
 It imports none of the fleet's actors and ports, which take most of a host's start; ``process.py`` adds them.
+
+Some programs wait only two seconds for an ``etcd`` that they launch.
 """
 
 from __future__ import annotations

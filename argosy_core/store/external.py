@@ -8,6 +8,8 @@ one transaction, which requires that nobody has changed the record.
 Unlike a peer of Raft, such a store can forget its promises: it may be restored from a backup.  Once a host has evidence
 of that, the record is marked as incomplete, and only a host whose log is at least as new as every other host's
 gets the vote.  That leader refills the store as it would any follower that is behind.
+
+A majority of the hosts would not do, because a write is acknowledged as soon as that store and the leader have it.
 """
 
 from __future__ import annotations

@@ -9,6 +9,8 @@ that superseded it.  ``argosy_core/store/loader.py`` reads them back.
 
 In the compact format, texts and sets come before the keys.  A value with a unit file is the number of a text, and keys
 that are in a set are not listed again.  The plain format, which all versions read, has every key and value in full.
+
+Reading the store in a single step would block all requests. A fork could double the memory, and is unsafe with threads.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The store itself enforces its limits when it applies a command (``Keyspace.trim``), in every version alike.  All other
 rules are outside the state machine, and reach it as ordinary compactions; see
 docs/decisions/store.md#the-leader-compacts-the-history.
+
+Unlimited history is stored as a special value of the history's maximum age, and the last bit of that age permits
+transactions of more than 128 operations.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ As objects of its own, a key takes over 200 bytes beside its value.  In a set it
 from its neighbours', and either the number of a version that it shares with them, or its part of their deflated values.
 A set is only a representation: no command, read or hash depends on whether a key is in one, so each replica decides
 that for itself (``argosy_core/store/packing.py``).
+
+The states of a machine are deflated together, and only a few such sets stay inflated. Code that reads all states must
+therefore do so in the order of their keys. In the order of units, it would inflate a set for each state.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Which make target runs a test.  Together, the three targets run every test once.
 
 ``.ci/run`` runs the first two before each merge; ``docs/decisions/code.md#the-merge-check`` has the reasons.
+
+``make test`` has a fixed list of places, so that a new area makes it neither slower nor dependent on more packages. Its
+budget counts CPU time, because wall time mostly measures what ran beside a test.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """A standby's host saves the order to take over, restarts, and carries it out before it opens its store.
 
-See docs/decisions/store.md#a-takeover-is-an-order-to-the-next-start.
+A running standby cannot write to its store, and its actors, ports and links all know the cluster's ID, which a takeover
+changes. Saving the new ID is the step that decides: before it the host is still a standby, and after it any start
+finishes the work. The start probes the other machines again, and drops an old order, because a power cut may have come
+in between.
 """
 
 from __future__ import annotations

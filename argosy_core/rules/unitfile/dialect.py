@@ -6,6 +6,10 @@ meaning of a text that 0.2.0 accepted, or refuses one, therefore depends on the 
 A difference must show in the spec, even if it has its effect only when the unit runs: a file whose two specs are equal
 is stored without the marker, and is read in the legacy dialect from then on.
 See docs/decisions/units.md#a-stored-file-names-its-dialect.
+
+A text is current if it ends in the marker, which has a digest of the text before it, or if the legacy dialect refuses
+it. The marker is part of the text, so hashes, versions and rollbacks carry it. An instance has the dialect of its
+template.
 """
 
 from __future__ import annotations

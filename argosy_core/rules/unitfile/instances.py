@@ -2,6 +2,9 @@
 
 The section ``[X-Instance NAME]`` has the whole merged file of one instance, a JSON string for each line.
 See docs/decisions/units.md#drop-ins-are-stored-with-their-template.
+
+The section has the whole file because a drop-in can hide a shared one. Its lines are assignments rather than comments,
+so that a host notices when an operator changes them.
 """
 
 from __future__ import annotations

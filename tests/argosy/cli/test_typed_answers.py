@@ -1,4 +1,8 @@
-"""The commands ``app``, ``volume``, ``machine`` and ``cluster`` read answers by their types, which are the handlers'."""
+"""The commands ``app``, ``volume``, ``machine`` and ``cluster`` read answers by their types, which are the handlers'.
+
+A command that passes an answer on to ``--json`` prints it as it arrived. Encoding the typed value would drop the keys
+of a newer host, and invent values for those that an older host lacks.
+"""
 
 from __future__ import annotations
 
