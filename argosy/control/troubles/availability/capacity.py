@@ -1,9 +1,7 @@
 """Checks whether an application has room after the loss of a machine or site, by playing the losses that may matter.
 
 Playing the loss of each machine is too expensive for a large service, and a sample could miss the one machine with a
-large database. But the other units of a lost machine can fill only a limited number of machines. If more machines than
-that accept a replica, it finds room wherever those units go. This proof does not cover units with volumes or
-``MachineOf=``.
+large database. So a loss is skipped only if it is certain to leave room.
 """
 
 from __future__ import annotations
