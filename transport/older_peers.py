@@ -1,6 +1,8 @@
 """Holds back the links of hosts before 0.12.0 until they have told their version, which their hello does not.
 
 The frames of such a link wait meanwhile.  A refused host is as if it were cut off, so neither side changes the other.
+
+The running process is asked, because every stored record is out of date after all hosts were upgraded at once.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """The one loop in which commands follow an operation that the cluster carries out.
 
 See docs/decisions/command-line.md#one-loop-follows-long-operations.
+
+It repeats a question after a transient error, because an election says nothing about the operation. When it gives up,
+it says that the cluster goes on, or people would believe that nothing has changed.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Turns a command whose host was lost into one that only waits, for another host.
 
-See docs/decisions/command-line.md#one-loop-follows-long-operations.
+The next host must change nothing, because a second order would restart a unit twice or postpone a deadline. It waits if
+the store shows the effect of the first order, and fails otherwise.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""Keeps two machines from running with one identity, as after a virtual machine is cloned."""
+"""Keeps two machines from running with one identity, as after a virtual machine is cloned.
+
+A machine that has moved and a clone of its disk both show a known certificate at a new address. The difference is
+whether the former address still answers with that certificate. The host checks this before it listens or dials, because
+a clone must not vote or start units even once. A refusal is permanent, or the clone would take over during the
+original's next restart, with an outdated log.
+
+A host that has moved watches its former address for a day, but only reports what it finds. Each of the two may have
+data that the other lacks, so a person must choose.
+"""
 
 from __future__ import annotations
 

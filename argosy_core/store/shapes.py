@@ -1,4 +1,8 @@
-"""Type checks for the arguments of the store's commands."""
+"""Type checks for the arguments of the store's commands.
+
+Releases before 0.12.0 logged any proposal, and all their peers refused a bad one. Those logs must still open. So a host
+marks the origin of an entry whose command it has checked, and only a marked entry stops a peer that cannot apply it.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,12 @@
 """Lets the ``app`` commands find their application in the folder of a project.
 
 A first word that names an application always means that.
-See docs/decisions/command-line.md#commands-know-their-project.
+
+A word that is neither an application nor a service of the project also counts as an application, because the backups of
+a removed one can still be read.
+
+A script that has lost a variable must not act on whatever its working directory holds. So a change without the name
+needs a terminal, and a loss of data always needs the name.
 """
 
 from __future__ import annotations

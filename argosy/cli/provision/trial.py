@@ -1,4 +1,9 @@
-"""The trial of a package on one machine, over ssh; ``trial.sh`` carries it out there."""
+"""The trial of a package on one machine, over ssh; ``trial.sh`` carries it out there.
+
+A broken host cannot roll itself back, so the script needs neither version. It watches the lease file, because a machine
+stays ``ready`` for a minute after its host has ended. It rolls back by swapping a directory, because dpkg could outlast
+the lease. A host on trial announces the previous version, so that no new format begins.
+"""
 
 from __future__ import annotations
 

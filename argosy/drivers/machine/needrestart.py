@@ -1,4 +1,7 @@
-"""Asks needrestart which programs still run files that an update has replaced."""
+"""Asks needrestart which programs still run files that an update has replaced.
+
+needrestart only lists them, because it would restart them without a drain.
+"""
 
 from __future__ import annotations
 

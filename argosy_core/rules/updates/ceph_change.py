@@ -1,4 +1,8 @@
-"""Whether a rollout needs ``--upgrade-ceph``.  Pure."""
+"""Whether a rollout needs ``--upgrade-ceph``.  Pure.
+
+A newer major version of Ceph may rewrite its disk, and the boot loader rolls back without asking the updater. So such a
+version starts only after the machine has committed to the release.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """The probes by which an update is judged, and the verdict that follows from their results.  Pure.
 
-See docs/decisions/upgrades.md#an-update-is-judged-by-what-still-works.
+A drained machine looks healthy whatever its update has broken. So the probes that passed before the update must pass
+after it. Other machines are asked only when the time is up, because the storage may pause for all of them just after a
+reboot. One that passes outweighs one that fails, or a single broken machine would excuse a bad update everywhere.
 """
 
 from __future__ import annotations

@@ -3,7 +3,9 @@
 An unplanned restart of a canary, or a service that begins to fail there, starts the soak again. If that happens a
 second time or lasts, the update stays where it is. A service counts only if it works on a machine without the update.
 
-See docs/decisions/upgrades.md#the-soak-watches-the-canary.
+One incident is not enough, because servers also lose power, and services have faults of their own. A restart is
+recognized by a changed boot id. A lost lease does not count as one, because a broken link says nothing about the
+update.
 """
 
 from __future__ import annotations

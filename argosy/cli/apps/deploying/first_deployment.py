@@ -1,6 +1,7 @@
 """Keeps a project from being deployed under a second name by mistake.
 
-See docs/decisions/command-line.md#commands-know-their-project.
+The name under which a repository already runs is only a guess, because the checkout may be that of a staging copy. So
+it never overrules a name that the project states, and ``--name`` always permits a second name.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Replaces a retiring machine's copies of the replicated storage and of pushed images."""
+"""Replaces a retiring machine's copies of the replicated storage and of pushed images.
+
+Its Ceph disk is erased only when the other members have three copies. With two, the loss of another machine would block
+writes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Hands a retiring machine's vote, keys and leadership to the voters that stay."""
+"""Hands a retiring machine's vote, keys and leadership to the voters that stay.
+
+A standby is promoted before the old voter leaves. Only voters pass on the key of the certificate authority, so it could
+be lost if the two swapped places.
+"""
 
 from __future__ import annotations
 
