@@ -8,7 +8,6 @@ import subprocess
 import tomllib
 from collections.abc import Iterator
 from functools import cache
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -156,13 +155,23 @@ def sections_of_versions(texts: dict[str, str]) -> list[tuple[str, str]]:
     return [(page, found) for page, text in texts.items() for found in re.findall(title, text, re.M)]
 
 
-def test_each_version_has_one_section_on_one_page() -> None:
+def released_versions() -> list[str]:
+    """Return this version and all earlier ones, the newest first."""
     released = re.findall(r"^## (\d+\.\d+\.\d+)$", (ROOT / "CHANGELOG.md").read_text(), re.M)
-    versions = list(dict.fromkeys([VERSION, *released]))
-    titles = [f"From {old} to {new}" for new, old in pairwise(versions)]
-    titles.insert(1, f"Downgrading to {versions[1]}")  # No older version shares a cluster with this one.
+    return list(dict.fromkeys([VERSION, *released]))
+
+
+def test_only_this_release_has_sections_on_its_upgrade_and_downgrade() -> None:
+    previous = released_versions()[1]
+    titles = [f"From {previous} to {VERSION}", f"Downgrading to {previous}"]
     found = sections_of_versions({str(page.relative_to(ROOT)): without_blocks(page) for page in PAGES})
-    assert titles and found == [("docs/guides/upgrading.md", title) for title in titles]
+    assert found == [("docs/guides/upgrading.md", title) for title in titles]
+
+
+def test_the_guide_to_upgrades_lists_the_earlier_versions_in_order() -> None:
+    section = (ROOT / "docs" / "guides" / "upgrading.md").read_text().partition("\n## Earlier versions\n")[2]
+    rows = re.findall(r"^\| (\d+\.\d+\.\d+) \|", section, re.M)
+    assert rows and rows[::-1] == released_versions()[2:]
 
 
 def test_a_second_section_of_a_version_is_noticed() -> None:

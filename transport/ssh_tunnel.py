@@ -3,8 +3,7 @@
 ssh only forwards bytes.  TLS runs inside the tunnel, so the certificates of the context still identify both sides.
 The user's configuration of ssh stays in force, including its check of host keys.
 
-The first attempts run with ``BatchMode``, because the prompts of several endpoints would mix. A needless login is left
-to finish, because abandoned ones would trigger fail2ban, ``ufw limit`` and OpenSSH's own penalties.
+The first attempts run with ``BatchMode``, because the prompts of several endpoints would mix.
 """
 
 from __future__ import annotations
