@@ -109,9 +109,9 @@ def test_a_link_to_a_result_names_the_version_that_it_has_measured() -> None:
             assert f"\n- Argosy: {text}, " in (page.parent / target).read_text(), target
 
 
-def test_the_installation_guide_names_every_installed_command() -> None:
+def test_the_guide_for_workstations_names_every_installed_command() -> None:
     commands = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
-    guide = (ROOT / "docs" / "start" / "install.md").read_text()
+    guide = (ROOT / "docs" / "guides" / "workstation.md").read_text()
     assert not [command for command in commands if f"`{command}`" not in guide]
 
 

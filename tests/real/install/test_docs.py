@@ -70,7 +70,7 @@ RUNBOOKS = [ROOT / "docs" / "guides" / name for name in ("machines.md", "recover
 #: The page that the merge check runs.  `make test-all` runs all.
 TOUR = ROOT / "docs" / "start" / "tour.md"
 #: The page whose commands ``test_wordpress.py`` runs, on the machines of the demo.
-TUTORIAL = ROOT / "docs" / "start" / "tutorial.md"
+WORDPRESS = ROOT / "docs" / "start" / "wordpress.md"
 #: It needs Ceph: tests/real/mounts/test_rescue.py runs its script.
 STORAGE = ROOT / "docs" / "reference" / "storage.md"
 #: Starts an engine at Docker's usual socket, with a stand-in for the image that the tutorial would download.
@@ -243,14 +243,14 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
 
 @pytest.mark.parametrize(
     "page",
-    [page for page in PAGES if page not in (TUTORIAL, STORAGE, *RUNBOOKS) and not all(map(elsewhere, commands(page)))],
+    [page for page in PAGES if page not in (WORDPRESS, STORAGE, *RUNBOOKS) and not all(map(elsewhere, commands(page)))],
     ids=lambda page: page.name,
 )
 def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
     """They run in order, as a reader types them."""
     if page.name in WITH_CLUSTER:
         machines.run(Command(0, READER, "argosy up --machines 3 --detach"))
-    elif page.name in ("install.md", "workstation.md"):
+    elif page.name == "workstation.md":
         machines.run(Command(0, "alpha", "argosy start --data-dir /var/lib/argosy --bootstrap"))
     elif page.name == "tutorial-units.md":
         if reason := engine.missing():

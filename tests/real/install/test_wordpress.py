@@ -1,4 +1,4 @@
-"""The founding example: the demo plays it, and the tutorial's commands then run on the demo's machines."""
+"""The founding example: the demo plays it, and the commands of its page then run on the demo's machines."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from ... import docker_compose
 from ...test_tidy import ROOT
 from ...waiting import PATIENCE_S, wait_until
 from ..cluster import argosy_command, environment, port_offset, processes_of
-from .test_docs import TUTORIAL, commands, elsewhere
+from .test_docs import WORDPRESS, commands, elsewhere
 
 #: Seconds for the whole demo, with the download of its packages, on a busy machine.
 DEMO_S = 1500.0
@@ -46,7 +46,7 @@ def playing(folder: Path, offset: int) -> Iterator[subprocess.Popen[bytes]]:
 def follow_the_tutorial(folder: Path, port: int) -> None:
     """The demo has done the first command and the edit; its machines are reached at a port of loopback."""
     own = folder / play.FOLDER
-    for command in commands(TUTORIAL):
+    for command in commands(WORDPRESS):
         if not elsewhere(command) and not command.stays_open:
             text = command.text.replace("examples/wordpress", shlex.quote(str(own / "wordpress")))
             text = text.replace("--resolve $DOMAIN:443:10.0.0.1", f"--connect-to ::127.0.0.1:{port} --noproxy '*'")

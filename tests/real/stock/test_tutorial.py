@@ -1,4 +1,4 @@
-"""The life of a cluster on stock Debian 12 and 13, from the tutorial's commands to its removal.
+"""The life of a cluster on stock Debian 12 and 13, from the WordPress example to its removal.
 
 The tests are the steps of one story, in order.  The workstation has its downloads and the example's base image
 beforehand, since it has no route out.  Replicated storage needs one release of Debian on all machines, so it is left to
@@ -27,7 +27,7 @@ from argosy.cli.provision.package import describe
 from argosy_core.rules.version import VERSION
 
 from ...waiting import PATIENCE_S, wait_until
-from ..install.test_docs import TUTORIAL, commands
+from ..install.test_docs import WORDPRESS, commands
 from . import StockSite, missing, packages, stock_site
 from .leftovers import leftovers
 
@@ -40,7 +40,7 @@ HOLD_LOCK = (
 
 
 def tutorial(part: str) -> str:
-    return next(command.text for command in commands(TUTORIAL) if part in command.text).replace(" --storage", "")
+    return next(command.text for command in commands(WORDPRESS) if part in command.text).replace(" --storage", "")
 
 
 @dataclass

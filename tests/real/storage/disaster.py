@@ -22,9 +22,9 @@ from .album import argosy, write_archive
 from .site import remove_disks, storage_site
 
 FLOATING_ADDRESS = "10.77.0.100"
-_GUIDES = [Path(__file__).parents[3] / name for name in ("docs/guides/backups.md", "docs/guides/recovery.md")]
-#: The repository in the guide's commands.
-_EXAMPLE_REPOSITORY = "/mnt/backups"
+_BACKUPS, _RECOVERY = (Path(__file__).parents[3] / f"docs/guides/{name}.md" for name in ("backups", "recovery"))
+#: The repositories in the guides' commands.
+_EXAMPLE_REPOSITORIES = ("/mnt/backups", "s3:https://s3.example.com/BUCKET")
 
 
 class _Neighbours(Network):
@@ -90,11 +90,11 @@ class Production:
 
     def follow_guide(self, site: Site, command: str, option: str = "") -> str:
         """Run the guide's first such command that has this option."""
-        text = "".join(guide.read_text() for guide in _GUIDES)
+        text = (_RECOVERY if command == "cluster rebuild" else _BACKUPS).read_text()
         lines = re.findall(r"^\$ argosy (?:--context \S+ )?([^>#\n]*)", text.replace("\\\n", ""), re.M)
         words = shlex.split(next(line for line in lines if line.startswith(command) and option in line))
         own = {name: str(self.safe / name) for name in ("recovery.key", "password")}
-        own |= {_EXAMPLE_REPOSITORY: str(self.repository), "daily": "2099-01-01"}
+        own |= dict.fromkeys(_EXAMPLE_REPOSITORIES, str(self.repository)) | {"daily": "2099-01-01"}
         return argosy(site, *(own.get(word, word) for word in words))
 
     def lose(self) -> None:

@@ -33,12 +33,11 @@ THIS_FILE = str(Path(__file__).relative_to(ROOT))
 VERDICT = re.compile(r"Survives the loss of any one machine: (?:yes|no .*)")
 #: Each guide continues where the previous one has ended.
 GUIDES = (
-    "docs/guides/everyday.md",
+    "docs/guides/services.md",
     "docs/guides/failed-release.md",
     "docs/guides/troubleshooting.md",
     "docs/guides/restoring.md",
     "docs/reference/images.md",
-    "docs/guides/production.md",
     "docs/guides/secrets.md",
     "docs/reference/files.md",
     "docs/guides/volumes.md",
