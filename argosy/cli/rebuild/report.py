@@ -135,5 +135,7 @@ def _missing_settings(lost: LostCluster, target: Target) -> Iterator[MissingPart
         yield MissingPart("the public addresses of the new machines, if they are behind NAT too", command)
     maintained = settings.ingress.dns.names if settings.ingress is not None and settings.ingress.dns else ()
     if hosts := lost.state.host_names().difference(maintained or ()):
-        where = "the floating address" if settings.ingress and settings.ingress.floating else "the new machines"
-        yield MissingPart(f"DNS records: check that {some(hosts)} point at {where}", argosy("ingress", "list"))
+        floating = settings.ingress.floating if settings.ingress is not None else None
+        has_floating = floating is not None and bool(floating.addresses or floating.command)
+        where = "the floating address" if has_floating else "the new machines"
+        yield MissingPart(f"DNS records: point {some(hosts)} at {where}", argosy("ingress", "list"))

@@ -55,11 +55,11 @@ def shown_after(page: Path, command: Command) -> list[str]:
     return [line for line in re.split(r"\n(?:\$ |```)", rest)[0].splitlines()[1:] if line != "..."]
 
 
-def follow(site: Site, shop: Path, page: Path, command: Command) -> None:
+def follow(site: Site, shop: Path, page: Path, command: Command) -> str:
     """Run a command, and compare its exit status and its output with the page."""
     if not command.text.startswith("argosy "):
         subprocess.run(["sh", "-c", command.text], cwd=shop, env=os.environ | {"EDITOR": EDITOR}, check=True)
-        return
+        return ""
     words = shlex.split(command.text.replace("s3:https://s3.example.com/BUCKET", backups.ADDRESS), comments=True)[1:]
     redirection = ""
     if words[-2:-1] in (["<"], [">"]):
@@ -71,6 +71,7 @@ def follow(site: Site, shop: Path, page: Path, command: Command) -> None:
         (shop / file).write_text(result.stdout)
     assert not [line for line in shown_after(page, command) if comparable(line) not in comparable(result.output)]
     site.world.run(25)
+    return result.output
 
 
 def test_one_server_is_used_backed_up_and_rebuilt(tmp_path: Path, shop: Path) -> None:
@@ -84,7 +85,7 @@ def test_one_server_is_used_backed_up_and_rebuilt(tmp_path: Path, shop: Path) ->
         for step in steps:
             follow(old, shop, *step)
     with open_site(tmp_path, Setting(1), old) as new:
-        follow(new, shop, *rebuild)
+        assert "at the new machines" in follow(new, shop, *rebuild), "this cluster has no floating address"
         assert "https://shop.example.com/" in new.ok("app", "status", "shop")
 
 

@@ -194,6 +194,7 @@ def test_a_copy_touches_nothing_until_it_is_confirmed_and_then_comes_back_whole(
         assert "recovery-key" not in new.problems() and "rebuild" not in new.problems()
         for command in ("deploy PATH --name scratch", "volume restore /var/lib/queue", "access grant ci", "shop.test"):
             assert command in output.partition("still missing:")[2]
+        assert "at the floating address" in output
 
         new.ask("app.remove", name="monitor")
         assert "the cluster is rebuilt" in new.rebuild(CONFIRM)
