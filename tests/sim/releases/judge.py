@@ -108,7 +108,7 @@ class Judge:
         return min([*old_starts, *stops, min(new[-1].ended, self._trial.world.now)])
 
     def _late_rollback(self) -> Iterator[str]:
-        """A broken version is given up by the times of docs/concepts/release-rules.md."""
+        """A broken version is given up by the time that ``_rollback_due`` allows for its exits or its deadlines."""
         if given_up_at := self._given_up_at():
             due = self._rollback_due() + _REACTION_S
             if given_up_at > due:
