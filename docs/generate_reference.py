@@ -340,6 +340,36 @@ def features() -> Iterator[str]:
     yield table(("feature", "version", "needed on"), rows)
 
 
+#: The rules of each running operation whose section lists them all.
+RuleTables = dict[Kind, Mapping[Kind, Rule]]
+
+
+def rule_tables(rules: Mapping[Kind, Rule]) -> Iterator[str]:
+    """Yield a table for each scope of these rules."""
+    by_rule: dict[Rule, list[Kind]] = {}
+    for requested, rule in rules.items():
+        by_rule.setdefault(rule, []).append(requested)
+    effects = {Decision.REFUSE: "is refused", Decision.WAIT: "waits", Decision.CANCEL: "cancels it"}
+    for scope in dict.fromkeys(rule.scope for rule in by_rule):
+        rows = [(", ".join(by_rule[one]), effects[one.decision], one.reason) for one in by_rule if one.scope == scope]
+        yield table((f"request for the same {scope}", "effect", "why"), rows)
+
+
+def rules_once(running: Kind, rules: Mapping[Kind, Rule], complete: RuleTables) -> Iterator[str]:
+    """Describe an operation's rules, but link to an earlier table that has most of them.  Adds to ``complete``."""
+    closest = max(complete, key=lambda earlier: len(complete[earlier].items() & rules.items()), default=running)
+    earlier = complete.get(closest, {})
+    own = {requested: rule for requested, rule in rules.items() if earlier.get(requested) != rule}
+    if len(own) * 2 >= len(rules):
+        complete[running] = rules
+        yield from rule_tables(rules)
+        return
+    exceptions = ", ".join(requested for requested, rule in earlier.items() if rules.get(requested) != rule)
+    link = f"[{closest.capitalize()}](#{anchor(closest)})"
+    yield f"The table under {link} applies" + (f", except to these requests: {exceptions}." if exceptions else ".")
+    yield from rule_tables(own)
+
+
 def operations() -> Iterator[str]:
     """Which operations may overlap, by the one that is running."""
     yield (
@@ -357,20 +387,14 @@ def operations() -> Iterator[str]:
         "affect each other, except for reboot rounds."
     )
     harmless: dict[str, list[str]] = {}
+    complete: RuleTables = {}
     for kind, row in TABLE.items():
         if not row.rules:
             harmless.setdefault(row.otherwise, []).append(f"**{kind}**: {row.description}")
             continue
         yield f"## {kind.capitalize()}"
         yield f"This is {row.description}."
-        by_rule: dict[Rule, list[Kind]] = {}
-        for requested, rule in row.rules.items():
-            by_rule.setdefault(rule, []).append(requested)
-        effects = {Decision.REFUSE: "is refused", Decision.WAIT: "waits", Decision.CANCEL: "cancels it"}
-        for scope in dict.fromkeys(rule.scope for rule in by_rule):
-            rules = [rule for rule in by_rule if rule.scope == scope]
-            rows = [(", ".join(by_rule[rule]), effects[rule.decision], rule.reason) for rule in rules]
-            yield table((f"request for the same {scope}", "effect", "why"), rows)
+        yield from rules_once(kind, row.rules, complete)
         yield row.otherwise
     yield "## Operations that allow everything"
     yield table(("running", "why"), [("<br>".join(kinds), reason) for reason, kinds in harmless.items()])

@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from argosy_core.rules.version import VERSION
-from docs.generate_reference import OptionTables, anchor, descriptions, options_once, pages, prose, table
+from argosy_core.rules.conflicts import Decision, Kind, Rule
+from docs.generate_reference import OptionTables, anchor, descriptions, options_once, pages, prose, rules_once, table
 
 from .test_tidy import PACKAGES, ROOT
 
@@ -66,6 +67,16 @@ def test_options_are_linked_only_to_a_table_with_the_same_description() -> None:
         own, link = options_once(path, [*shared, ("--name", "Another meaning.")], tables)
         assert "Another meaning." in own and "Shared." not in own
         assert link.endswith("(#app-deploy): `--a`, `--b`, `--c`, `--d`.")
+
+
+def test_a_link_to_the_rules_of_another_operation_names_every_difference() -> None:
+    busy, gone = Rule(Decision.REFUSE, "Busy."), Rule(Decision.CANCEL, "Gone.")
+    shared = {Kind.START: busy, Kind.STOP: busy}
+    complete = {Kind.DEPLOYMENT: shared | {Kind.CLONE: busy, Kind.REMOVAL: busy}}
+    link, own = rules_once(Kind.REHEARSAL, shared | {Kind.REMOVAL: gone}, complete)
+    assert link == "The table under [Deployment](#deployment) applies, except to these requests: clone, removal."
+    assert own.splitlines()[2:] == ["| removal | cancels it | Gone. |"]
+    assert list(complete) == [Kind.DEPLOYMENT]
 
 
 def test_every_link_has_a_target() -> None:
