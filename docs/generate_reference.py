@@ -360,13 +360,14 @@ def rules_once(running: Kind, rules: Mapping[Kind, Rule], complete: RuleTables) 
     closest = max(complete, key=lambda earlier: len(complete[earlier].items() & rules.items()), default=running)
     earlier = complete.get(closest, {})
     own = {requested: rule for requested, rule in rules.items() if earlier.get(requested) != rule}
-    if len(own) * 2 >= len(rules):
+    exceptions = [requested for requested, rule in earlier.items() if rules.get(requested) != rule]
+    shared = len(rules) - len(own)
+    if shared <= len(own) or len(exceptions) > 2 * shared:  # A link would be harder to read than the table.
         complete[running] = rules
         yield from rule_tables(rules)
         return
-    exceptions = ", ".join(requested for requested, rule in earlier.items() if rules.get(requested) != rule)
-    link = f"[{closest.capitalize()}](#{anchor(closest)})"
-    yield f"The table under {link} applies" + (f", except to these requests: {exceptions}." if exceptions else ".")
+    link = f"The rules under [{closest.capitalize()}](#{anchor(closest)}) apply"
+    yield f"{link}, except those for: {', '.join(exceptions)}." if exceptions else f"{link}."
     yield from rule_tables(own)
 
 

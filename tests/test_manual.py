@@ -74,7 +74,7 @@ def test_a_link_to_the_rules_of_another_operation_names_every_difference() -> No
     shared = {Kind.START: busy, Kind.STOP: busy}
     complete = {Kind.DEPLOYMENT: shared | {Kind.CLONE: busy, Kind.REMOVAL: busy}}
     link, own = rules_once(Kind.REHEARSAL, shared | {Kind.REMOVAL: gone}, complete)
-    assert link == "The table under [Deployment](#deployment) applies, except to these requests: clone, removal."
+    assert link == "The rules under [Deployment](#deployment) apply, except those for: clone, removal."
     assert own.splitlines()[2:] == ["| removal | cancels it | Gone. |"]
     assert list(complete) == [Kind.DEPLOYMENT]
 
