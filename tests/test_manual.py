@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from argosy_core.rules.version import VERSION
 from argosy_core.rules.conflicts import Decision, Kind, Rule
+from argosy_core.rules.version import VERSION
 from docs.generate_reference import OptionTables, anchor, descriptions, options_once, pages, prose, rules_once, table
 
 from .test_tidy import PACKAGES, ROOT
