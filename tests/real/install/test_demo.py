@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import venv
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,6 +18,19 @@ from ..cluster import Cluster, alive, argosy_command, environment, port_offset, 
 from ..engine import missing
 
 CLUSTER = "my demo"
+TOP_LEVEL = {"actors", "argosy", "argosy_core", "kernel", "metrics", "transport"}
+#: A user's program. Its own modules have names that packages of 0.11.0 had.
+DEPLOYING = """\
+import sys
+
+import cli, fleet, host
+import argosy
+
+with argosy.connect(sys.argv[1]) as cluster:
+    cluster.apps.deploy("shop")
+    print(*(unit.active for unit in cluster.apps.status("shop").instances), cli.OWNER, fleet.OWNER, host.OWNER)
+    cluster.apps.remove("shop")
+"""
 
 
 @pytest.fixture(scope="module")
@@ -27,6 +41,18 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
+def installed_from_git(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The program ``argosy`` of the last commit, with only the libraries that it declares."""
+    if not (ROOT / ".git").exists():
+        pytest.skip("this tree is not a git repository")
+    folder = tmp_path_factory.mktemp("from-git")
+    venv.create(folder, symlinks=True, with_pip=True)
+    pip = [folder / "bin" / "python", "-I", "-m", "pip", "install", "--quiet", "--no-input", "--no-compile"]
+    subprocess.run([*pip, f"--constraint={ROOT}/constraints.txt", f"git+{ROOT.as_uri()}"], check=True)
+    return folder / "bin" / "argosy"
+
+
+@pytest.fixture(scope="module")
 def one_machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with running(tmp_path_factory.mktemp("cluster"), 1) as made:
         yield made
@@ -34,8 +60,8 @@ def one_machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def play(program: Path, folder: Path, *words: str, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run a demo to its end, in a folder that has a Python package with the name of one of Argosy's."""
-    (folder / "cli").mkdir()
-    (folder / "cli" / "__init__.py").write_text("raise SystemExit('the wrong package')")
+    (folder / "kernel").mkdir()
+    (folder / "kernel" / "__init__.py").write_text("raise SystemExit('the wrong package')")
     with port_offset(3) as offset:
         command = [program, *words, "--dir", CLUSTER, "--port-offset", str(offset), "--once"]
         variables = environment(folder, PATH=os.defpath, **variables)
@@ -58,6 +84,31 @@ def test_the_demo_runs(installed: Path, tmp_path: Path) -> None:
     assert "every machine serves it over HTTPS" in done.stdout and "none failed" in done.stdout
     assert "\x1b[" not in done.stdout
     assert processes_of(tmp_path / CLUSTER) == []
+
+
+def test_the_demo_runs_in_an_installation_from_git(installed_from_git: Path, tmp_path: Path) -> None:
+    done = play(installed_from_git, tmp_path, "demo")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "all steps passed" in done.stdout and "requests, none failed" in done.stdout
+
+
+@pytest.mark.parametrize("fixture", ["installed", "installed_from_git"])
+def test_an_installation_leaves_other_names_to_a_program_that_deploys(
+    fixture: str, request: pytest.FixtureRequest, one_machine: Cluster, tmp_path: Path
+) -> None:
+    programs = request.getfixturevalue(fixture).parent
+    (record,) = programs.parent.glob("lib/*/site-packages/argosy-*.dist-info/RECORD")
+    tops = {line.split("/")[0] for line in record.read_text().splitlines()}
+    assert tops - {"..", record.parent.name} == TOP_LEVEL
+
+    for name in ("cli", "fleet", "host"):
+        (tmp_path / f"{name}.py").write_text('OWNER = "mine"\n')
+    (tmp_path / "deploy.py").write_text(DEPLOYING)
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop" / "worker.service").write_text("[Service]\nExecStart=/bin/sleep infinity\n")
+    command = [programs / "python", "-E", "deploy.py", one_machine.context]
+    done = subprocess.run(command, cwd=tmp_path, env=environment(tmp_path), capture_output=True, text=True, check=False)
+    assert done.stdout == "active mine mine mine\n" and done.returncode == 0, done.stderr
 
 
 @pytest.mark.skipif(bool(missing()), reason=missing())
