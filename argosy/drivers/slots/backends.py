@@ -83,6 +83,16 @@ class Tree:
                 file.flush()
                 os.fsync(file.fileno())
 
+    def remove_byte_code(self, entries: list[Entry]) -> None:
+        """Delete the folders of byte code that the image lacks.
+
+        Shims and fences run in Python's isolated mode, which ignores the launcher's ``PYTHONPYCACHEPREFIX``.
+        """
+        known = {entry.path for entry in entries}
+        for folder in list(self.root.rglob("__pycache__")):
+            if str(folder.relative_to(self.root)) not in known:
+                shutil.rmtree(folder, ignore_errors=True)
+
     def difference(self, entries: list[Entry]) -> str:
         """Compare names, kinds, modes and contents."""
         present = {str(path.relative_to(self.root)) for path in self.root.rglob("*")} if self.root.is_dir() else set()

@@ -181,7 +181,10 @@ class Slots:
         if data is None:
             raise ReleaseError("damaged", "the manifest is missing")
         entries = release.manifest(data, image.manifest)
-        if difference := self.backend(record.other, entries).difference(entries):
+        backend = self.backend(record.other, entries)
+        if isinstance(backend, Tree):
+            backend.remove_byte_code(entries)
+        if difference := backend.difference(entries):
             raise ReleaseError("damaged", difference)
         with contents.mounted(image.source) if image.source else nullcontext(self.folder / record.other) as other:
             return contents.compare(boot.root_of(self.folder, record.active, record), other)

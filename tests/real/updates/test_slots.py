@@ -324,3 +324,18 @@ def test_a_file_that_is_not_a_release_is_refused(tmp_path: Path) -> None:
         file.write_bytes(b"argosy-release 1\n" + header.encode() + b"\nx")
         with pytest.raises(ReleaseError):
             artefact.Artefact(file)
+
+
+def test_byte_code_that_a_shim_has_left_does_not_prevent_a_rollback(tmp_path: Path) -> None:
+    """It is not signed, so it is deleted. Any other foreign file still counts as damage."""
+    place = Slots(tmp_path / "home")
+    for number in (1, 2):
+        update(place, offer(place, image(tmp_path, str(number)), str(number), number), True)
+    cache = place.folder / "A" / "bin" / "__pycache__"
+    cache.mkdir()
+    (cache / "shim.cpython-315.pyc").touch()
+    place.compare()
+    assert not cache.exists()
+    (cache.parent / "shim.pyc").touch()
+    with pytest.raises(ReleaseError, match="does not belong to the image"):
+        place.compare()
