@@ -76,15 +76,17 @@ def refusal_of_python(wanted: str, launched: Mapping[str, str]) -> str:
     """Return why a slot with only this Argosy would not start on machines with these versions, or an empty string.
 
     A launcher starts only versions that are made for its own Python, so a machine's version tells which that is.
+    An installation from the wheel may have a newer Python, but it lacks the libraries of the other version too.
     """
     needed = python_of(wanted)
     other = {name: version for name, version in sorted(launched.items()) if python_of(version) != needed}
     if not other:
         return ""
     return (
-        f"Argosy {wanted} needs Python {needed}, but a release that holds only Argosy runs on the Python of each "
-        f"machine's package, which is another on {_listed(other)}; first install the package of {wanted} there, "
-        "with 'argosy machine add HOST --package FILE'"
+        f"Argosy {wanted} needs Python {needed} and its own versions of libraries, but a release that holds only "
+        f"Argosy runs on those of each machine's installation, which was made for another version on {_listed(other)}; "
+        f"first install the package of {wanted} there, with 'argosy machine add HOST --package FILE', or for an "
+        "installation from the wheel, see docs/guides/upgrading.md"
     )
 
 

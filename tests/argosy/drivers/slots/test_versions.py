@@ -25,6 +25,7 @@ def test_a_tree_with_only_argosy_needs_the_python_of_its_package(tmp_path):
     running = {"m1": "0.11.0", "m2": VERSION, "m3": "0.11.0"}
     refusal = version_change.refusal(manifest, running, ["m1", "m2"])
     assert "needs Python 3.15" in refusal and "on m1 (0.11.0); first install the package" in refusal
+    assert "libraries" in refusal and "from the wheel" in refusal, "such an installation may have that Python"
     assert not version_change.refusal(manifest, running, ["m2"])
 
 
