@@ -19,6 +19,12 @@ pytestmark = [pytest.mark.timeout(3600)]
 INSTALLED = """dpkg-query --show --showformat='${Status} ${Version} ${Argosy-Build}' argosy; dpkg --audit
 cksum /opt/argosy/bin/argosy /lib/systemd/system/argosy.service /etc/argosy/host.toml; ls /opt /opt/argosy/lib
 find /etc/systemd/system -name 'argosy-upgrade*' -o -name trial.conf"""
+#: The interpreter of the host process, and the command line of the fence that it has started.
+RUNNING = """pid() { systemctl show --value --property=MainPID "$1"; }
+readlink "/proc/$(pid argosy.service)/exe"; tr '\\0' ' ' <"/proc/$(pid argosy-fence.service)/cmdline"
+"""
+OLD_CODE = "/opt/argosy/lib/python3.11/site-packages/runners/systemd"
+NEW_CODE = "/opt/argosy/lib/python3.15/site-packages/argosy/drivers/systemd"
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 #: An upgrade is refused if a machine needs half of the start timeout to load Argosy, as a busy one may.
 PATIENT = "--start-timeout=300"
@@ -42,6 +48,14 @@ def assert_settled(site: StockSite) -> None:
     await_site(site)
 
 
+def assert_runs(site: StockSite, code: str) -> None:
+    """A host finds the fence beside its own modules, so that path tells which code it has loaded."""
+    for said in on_each(site, RUNNING):
+        interpreter, fence = said.splitlines()
+        # After a rollback, dpkg replaces the running interpreter with its copy, so the link ends with "(deleted)".
+        assert code in fence and interpreter.startswith(f"/opt/argosy/bin/{Path(code).parts[4]}"), said
+
+
 def rolls_back(site: StockSite, *command: str | Path) -> str:
     before = on_each(site, INSTALLED)
     with under_load(site) as seen:
@@ -58,6 +72,7 @@ def test_machine_add_with_a_package_that_exits_returns_to_the_previous_release(s
     assert "this build is broken" in rolls_back(
         site, "machine", "add", "--package", packages.broken(), *site.destinations
     )
+    assert_runs(site, OLD_CODE)
 
 
 def test_a_good_upgrade_disturbs_nothing(site: StockSite) -> None:
@@ -70,8 +85,19 @@ def test_a_good_upgrade_disturbs_nothing(site: StockSite) -> None:
     assert on_each(site, "cat /etc/argosy/host.toml") == settings
     assert seen.requests and not seen.failures and not seen.restarted
     assert_settled(site)
+    assert_runs(site, NEW_CODE)
     assert site.json("cluster", "upgrade")["upgraded"] == []
     assert "is a downgrade" in site.argosy("cluster", "upgrade", "--package", packages.previous()).stderr
+
+
+def test_a_downgrade_disturbs_nothing_and_the_upgrade_can_be_repeated(site: StockSite) -> None:
+    for package, code in ((packages.previous(), OLD_CODE), (packages.current(), NEW_CODE)):
+        with under_load(site) as seen:
+            site.ok("cluster", "upgrade", PATIENT, "--force", "--package", package)
+        print(seen)
+        assert seen.requests and not seen.failures and not seen.restarted
+        assert_settled(site)
+        assert_runs(site, code)
 
 
 def test_a_host_that_freezes_after_it_has_taken_its_lease_is_rolled_back(site: StockSite) -> None:
