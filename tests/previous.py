@@ -65,6 +65,7 @@ RELEASES = {
 }
 
 DEBIAN_PYTHON = "/usr/bin/python3"
+_QUIET = ("-q", "--no-input", "--disable-pip-version-check")
 #: This file marks the source of an earlier release.
 _MARK = ".earlier-release"
 #: The ``argosy`` of whichever release is in ``PYTHONPATH``. The first ones have another entry point.
@@ -123,7 +124,7 @@ def earlier_python(extra: str = "quick") -> Path:
         project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
         extras = project["optional-dependencies"]
         wanted = {*project["dependencies"], *extras["quick"], *extras[extra]} - {"argosy[quick]"}
-        options = "-q", "--no-input", "--disable-pip-version-check", "--constraint=constraints.txt"
+        options = *_QUIET, "--constraint=constraints.txt"
         subprocess.run([python, "-I", "-m", "pip", "install", *options, *sorted(wanted)], cwd=folder, check=True)
         python.with_name("argosy").write_text(f"#!{python}\n{_COMMAND}")
         python.with_name("argosy").chmod(0o755)
@@ -131,9 +132,21 @@ def earlier_python(extra: str = "quick") -> Path:
     return made_once(f"environment-{extra}", make) / "bin" / "python"
 
 
-def made_once(name: str, make: Callable[[Path], None]) -> Path:
-    """Return a folder below ``.cache`` that ``make`` has filled, once for each version of Debian's Python."""
-    folder = (ROOT / ".cache").resolve() / "releases" / f"{name}-{Path(DEBIAN_PYTHON).resolve().name}"
+def previous_on_this_python() -> Path:
+    """Return the ``bin`` folder of the previous release, which pip has installed for the Python of this one."""
+
+    def make(folder: Path) -> None:
+        subprocess.run([sys.executable, "-I", "-m", "venv", folder], check=True)
+        source = unpack_previous(folder / "source")
+        subprocess.run([folder / "bin" / "python", "-I", "-m", "pip", "install", *_QUIET, source], check=True)
+        shutil.rmtree(source)
+
+    return made_once(f"installation-{PREVIOUS[:8]}", make, sys.executable) / "bin"
+
+
+def made_once(name: str, make: Callable[[Path], None], python: str = DEBIAN_PYTHON) -> Path:
+    """Return a folder below ``.cache`` that ``make`` has filled, once for each version of ``python``."""
+    folder = (ROOT / ".cache").resolve() / "releases" / f"{name}-{Path(python).resolve().name}"
     folder.parent.mkdir(parents=True, exist_ok=True)
     with Path(f"{folder}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -429,7 +429,7 @@ class Cluster:
 
     def assert_kept(self, writer: Writer, prefix: str) -> None:
         """Every acknowledged write is there (a linearizable read)."""
-        found = {i["key"]: i["value"] for i in self.ask("kv.ls", key=f"{prefix}/")["items"]}
+        found = {i["key"]: i["value"] for i in self.ask("kv.ls", key=f"{prefix}/", limit=0)["items"]}
         lost = {key for key, value in writer.acknowledged.items() if found.get(key) != value}
         assert not lost, f"acknowledged and lost: {sorted(lost)}"
 
