@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from msgspec import Struct
 
 from actors.replica import messages as raft_messages
-from argosy_core.store import codec as brain_codec
+from argosy_core.store import codec as store_codec
 from argosy_core.store.raft import Message
 from transport import codec
 from transport.codec import FrameError, decode, encode, pack, register_type, unpack
@@ -24,7 +24,7 @@ Decoder = tuple[Callable[[bytes], Any], type[ValueError], int]
 #: The transport and the store read by the same rules, to different depths.
 DECODERS: dict[str, Decoder] = {
     "transport": (decode, FrameError, codec.DEPTH_MAX),
-    "brain": (brain_codec.decode, brain_codec.DecodeError, brain_codec.DEPTH_MAX),
+    "store": (store_codec.decode, store_codec.DecodeError, store_codec.DEPTH_MAX),
 }
 
 #: Every tag that the library knows by itself, and some it does not.
@@ -117,7 +117,7 @@ plain = st.recursive(
 def test_plain_data_comes_back_as_it_was(value: Any) -> None:
     """By both decoders, for everything that messages and commands are made of."""
     assert decode(encode(value)) == value
-    assert brain_codec.decode(brain_codec.encode(value)) == value
+    assert store_codec.decode(store_codec.encode(value)) == value
     assert unpack(decode(encode(pack(value)))) == value
 
 
@@ -132,7 +132,7 @@ def test_values_that_are_not_data_are_refused(raw: bytes, decoder: Decoder) -> N
 
 WRITERS: dict[str, Callable[[Any], bytes]] = {
     "transport": lambda value: encode(pack(value)),
-    "brain": brain_codec.encode,
+    "store": store_codec.encode,
 }
 
 

@@ -88,7 +88,7 @@ def _item(value: bytes) -> Item:
 
 def _tables(one: object, path: str) -> Iterator[tuple[str, int]]:
     """The length of each collection that an object of the product holds, directly or in its parts."""
-    if type(one).__module__.startswith(("actors.", "argosy_core.rules.scheduling.")):
+    if type(one).__module__.startswith(("actors.", "argosy.control.", "argosy_core.rules.scheduling.")):
         names = [name for name in dir(one) if not isinstance(getattr(type(one), name, None), property)]
         for name in [name for name in names if not name.startswith("__") and hasattr(one, name)]:
             yield from _tables(getattr(one, name), f"{path}.{name}")

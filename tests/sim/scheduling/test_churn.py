@@ -20,7 +20,7 @@ FILES = {
     "job@.service": "[Service]\nType=oneshot\nExecStart=/bin/work\n",
     "box@.service": "[Unit]\nAfter=web@%i.service\n[Container]\nImage=nginx\n",
 }
-PRODUCT = ("actors.", "brain.", "fleet.", "kernel.", "runners.", "transport.")
+PRODUCT = ("actors.", "argosy.", "argosy_core.", "kernel.", "tests.sim.ports.", "transport.")
 
 
 def _equip(fleet: Fleet) -> None:

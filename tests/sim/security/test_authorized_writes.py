@@ -106,7 +106,7 @@ def test_every_command_of_an_operator_is_listed_here():
 def test_no_handler_of_an_operator_has_another_way_to_the_store():
     ways = {"Propose", "propose", "ChangeConfig", "TransferLeadership", "Call"}
     found = set()
-    folders = [ROOT / "actors/operator" / name for name in ("commands", "_changes", "_state")]
+    folders = [ROOT / "argosy/control" / name for name in ("handlers", "changes", "state")]
     for path in (path for folder in folders for path in folder.rglob("*.py")):
         for call in (node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.Call)):
             name = ast.unparse(call.func)

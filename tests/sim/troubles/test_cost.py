@@ -85,7 +85,7 @@ def _cost(stage, verb):
             files.append(frame.f_code.co_filename)
 
     def end_turn():
-        if any("/actors/operator/" in file for file in set(files)):
+        if any("/argosy/control/" in file or "/actors/operator/" in file for file in set(files)):
             turns.append(len(files))
         files.clear()
 

@@ -120,7 +120,7 @@ COMMANDS = (
 #: The command line, in front of a cluster that answers with ANSWERS; what none of them has is an error.
 PROGRAM = """
 import json, sys
-from cli import main, session
+from argosy.cli import main, session
 from transport.errors import RemoteError
 answers = json.loads(sys.argv.pop(1))
 def ask(self, verb, timeout=None, **args):

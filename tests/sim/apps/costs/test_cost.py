@@ -19,7 +19,14 @@ from kernel.sim import Faults, World
 from ...stage import Stage
 
 #: The code whose calls are counted: commands, the leader's decisions, and what they index and parse.
-COUNTED = ("/actors/operator/", "/actors/leader/", "/actors/stored_", "/actors/record_", "/fleet/scheduling/")
+COUNTED = (
+    "/actors/operator/",
+    "/argosy/control/",
+    "/actors/leader/",
+    "/actors/stored_",
+    "/actors/record_",
+    "/rules/scheduling/",
+)
 FEW = 2
 MANY = 22
 FILE = "[Service]\nExecStart=/bin/serve {version}\nRestart=always\n[X-Argosy]\nApplication={name}\nUpdate=monitor 1s\n"
