@@ -36,7 +36,7 @@ def test_what_once_broke_something_is_read_or_refused(case: Path) -> None:
 def test_a_valid_call_of_the_grpc_target_reaches_the_store() -> None:
     """Otherwise its garbage would test nothing but the refusal of its headers."""
     apis.grpc(bytes([apis.GRPC_METHODS.index("/etcdserverpb.KV/Put")]) + b"\x0a\x01a")
-    assert b"a" in apis._gateway().brain.store.live
+    assert b"a" in apis._gateway().peer.store.live
 
 
 def test_only_errors_logged_while_a_client_is_served_are_faults() -> None:

@@ -186,14 +186,14 @@ class FuzzedGateway(Gateway):
 
     def __init__(self) -> None:
         self.turns_of_loop = Loop()
-        self.brain = Peer()
+        self.peer = Peer()
         fleet = FleetAccess(Control(), (Path("/run/argosy.sock"),), frozenset())
         super().__init__(
             self.turns_of_loop,  # type: ignore[arg-type]
             [],
             "c" * 32,
             False,
-            self.brain,
+            self.peer,
             Exporter(),
             lambda error: None,
             fleet,
@@ -209,8 +209,8 @@ class FuzzedGateway(Gateway):
 
     def serve(self, client: Callable[[FuzzedGateway], None]) -> None:
         """Serve one client: no exception may be raised, and no state may remain."""
-        if self.brain.store.log_time_ms:  # somebody wrote
-            self.brain.store = Store()
+        if self.peer.store.log_time_ms:  # somebody wrote
+            self.peer.store = Store()
         outer = asyncio._get_running_loop()
         asyncio._set_running_loop(self.turns_of_loop)  # type: ignore[arg-type]
         logger = logging.getLogger("argosy")  # other tests of this process log errors on purpose

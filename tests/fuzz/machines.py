@@ -168,10 +168,10 @@ def _outcome(handler: Callable[[Any], Any], message: Any) -> Any:
 
 @cache
 def _agent_server() -> tuple[_AgentServer, _Settled]:
-    brain = _Settled()
-    agent_server = _AgentServer(brain, _Keys())
-    agent_server._known = SimpleNamespace(items={AGENTS + b"a1": brain.store.live[AGENTS + b"a1"]})
-    return agent_server, brain
+    peer = _Settled()
+    agent_server = _AgentServer(peer, _Keys())
+    agent_server._known = SimpleNamespace(items={AGENTS + b"a1": peer.store.live[AGENTS + b"a1"]})
+    return agent_server, peer
 
 
 def agent(data: bytes) -> None:
@@ -180,10 +180,10 @@ def agent(data: bytes) -> None:
         message = unpack(decode(data))
     except FrameError:
         return
-    agent_server, brain = _agent_server()
+    agent_server, peer = _agent_server()
     agent_server._granted.clear()
     said = repr(_outcome(agent_server._from_agent, FromAgent("a1", message)))
-    brain.check()
+    peer.check()
     assert HIDDEN not in said and str(LEASE_OF_TWO) not in said, f"an agent was told {said}"
 
 
@@ -227,14 +227,14 @@ class _Authority:
 
 @cache
 def _control() -> tuple[_Control, _Settled]:
-    brain = _Settled()
+    peer = _Settled()
     ports: Any = SimpleNamespace(
         rng=SimpleNamespace(token=lambda: "0" * 32),
         clock=SimpleNamespace(wall=lambda: 1_700_000_000.0),
         net=SimpleNamespace(busy_bulk_links=lambda: 0),
     )
-    control = _Control("m1", "cluster", ports, brain, None, _Authority(), "1", COMMANDS)  # type: ignore[arg-type]
-    return control, brain
+    control = _Control("m1", "cluster", ports, peer, None, _Authority(), "1", COMMANDS)  # type: ignore[arg-type]
+    return control, peer
 
 
 def guest(data: bytes) -> None:
@@ -243,9 +243,9 @@ def guest(data: bytes) -> None:
         message = unpack(decode(data))
     except FrameError:
         return
-    control, brain = _control()
+    control, peer = _control()
     _outcome(control._from_client, FromClient("guest1", message, ClientIdentity("", "10.0.0.9:5")))
-    brain.check()
+    peer.check()
 
 
 def guest_messages() -> list[bytes]:

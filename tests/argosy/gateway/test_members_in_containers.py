@@ -48,8 +48,8 @@ def exchange(sent: bytes, caller: Caller = CONTAINER, has_users: bool = False) -
 
     def visit(gateway: FuzzedGateway) -> None:
         if has_users:
-            gateway.brain.store.apply(0, commands.auth(commands.user_add("root", "none", ["root"])))
-            gateway.brain.store.apply(0, commands.auth(commands.auth_enable("secret", guest=False)))
+            gateway.peer.store.apply(0, commands.auth(commands.user_add("root", "none", ["root"])))
+            gateway.peer.store.apply(0, commands.auth(commands.auth_enable("secret", guest=False)))
             assert gateway.backend.access.state().enabled
         client = Client(gateway, caller)
         client.protocol.data_received(sent)

@@ -50,7 +50,7 @@ class Client(Wire):
 
 def test_the_headers_of_a_read_follow_the_store_and_raft() -> None:
     def read(gateway: FuzzedGateway) -> None:
-        client, raft = Client(gateway), gateway.brain.view.raft
+        client, raft = Client(gateway), gateway.peer.view.raft
 
         def position() -> list[int]:
             _, headers, _ = client.ask("GET /v2/keys/a")
@@ -90,7 +90,7 @@ def test_calls_of_one_turn_are_answered_with_one_write_to_each_client(window: in
 
     def put(gateway: FuzzedGateway) -> None:
         clients = {Client(gateway): h2.connection.H2Connection() for _ in range(3)}
-        first = gateway.brain.store.revision + 1
+        first = gateway.peer.store.revision + 1
         for client, state in clients.items():
             state.initiate_connection()
             state.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: window})
@@ -148,12 +148,12 @@ def test_a_crowd_of_connections_is_read_and_closed_in_several_turns() -> None:
         state.send_data(1, message("PutRequest", key=b"k", value=b"v"), end_stream=True)
         two.protocol.data_received(PREFACE)
         gateway.turns_of_loop.turn()
-        first, write = gateway.brain.store.revision, b"PUT /v2/keys/a HTTP/1.1\r\n\r\n"
+        first, write = gateway.peer.store.revision, b"PUT /v2/keys/a HTTP/1.1\r\n\r\n"
         for client, data in zip(clients, (write, state.data_to_send().removeprefix(PREFACE), write), strict=True):
             client.protocol.data_received(data)
-        assert gateway.brain.store.revision == first + 1
+        assert gateway.peer.store.revision == first + 1
         gateway.turns_of_loop.turn()
-        assert gateway.brain.store.revision == first + 3
+        assert gateway.peer.store.revision == first + 3
         assert [client.protocol.eof_received() for client in (one, three)] == [False, True]
         assert not three.is_closed
         gateway.turns_of_loop.turn()

@@ -52,7 +52,7 @@ def save(site: Site, safe: Path) -> None:
     site.ok("access", "grant", "ci", "--role", "operator", "--app", "tally")
     for subject in ("app backup tally", "volume backup jobs"):
         run(site, f"argosy {subject} {safe}/repository --every 2099-01-01")
-    site.ok("cluster", "snapshot", "save", str(safe / "brain.snap"))
+    site.ok("cluster", "snapshot", "save", str(safe / "store.snap"))
     (safe / "recovery.key").write_text(site.ok("secret", "recovery-key"))
 
 
@@ -64,7 +64,7 @@ def found_from_snapshot(site: Site, safe: Path) -> str:
     stock_images.load(site.client.engine(), QUEUE_IMAGE)
     options = (f"--recovery-key={safe}/recovery.key", "--name=h1", "--data-dir=h1", f"--transport={site.address(1)}")
     done = run_argosy(
-        site.folder, "cluster", "snapshot", "restore", f"{safe}/brain.snap", *options, before=site[1].command()
+        site.folder, "cluster", "snapshot", "restore", f"{safe}/store.snap", *options, before=site[1].command()
     )
     assert done.returncode == 0, done.stderr
     site.start(1)

@@ -28,7 +28,7 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("qemu-storage-daemon"), reason="apt-get install qemu-system-common"),
     pytest.mark.slow("It checks what the simulator replaces, and needs no cluster."),
 ]
-RUNNERS = Path(shim_file).parents[1]
+DRIVERS = Path(shim_file).parents[1]
 PYTHON = [sys.executable, "-I", "-S"]
 #: Like the first process of most containers, it ignores SIGTERM.
 DEAF = ["/bin/sh", "-c", "trap '' TERM; exec sleep 1000"]
@@ -109,7 +109,7 @@ def test_a_refusal_that_waits_for_its_program_does_not_delay_the_kill(disk: Disk
     disk.container("database", json.dumps([str(disk.root)]))
     disk.lease.renew(0, 1000)  # without an engine, the guard looks for containers only in this stage
     bind = f'mount --bind {disk.root}/nsenter {shutil.which("nsenter")} && exec "$@"'
-    guard = [*PYTHON, RUNNERS / "container_guard.py", disk.base / "no-engine", disk.base / "lease", "m"]
+    guard = [*PYTHON, DRIVERS / "container_guard.py", disk.base / "no-engine", disk.base / "lease", "m"]
     subprocess.run(["unshare", "--mount", "sh", "-c", bind, "sh", *guard], env=disk.environment, check=True)
     wait_until("the database is watched", (disk.root / "argosy-probe").exists)
     with disk.hung(0, 4):
@@ -121,13 +121,13 @@ def test_the_guard_follows_no_symbolic_link(disk: Disk, linked: str) -> None:
     """On Debian, the engine's socket is reached through the link ``/var/run``."""
     container = disk.container("exclusive")
     engine, lease = ((disk.root / "link" if name == linked else disk.base) / name for name in ("engine", "lease"))
-    subprocess.run([*PYTHON, RUNNERS / "container_guard.py", engine, lease, "m"], env=disk.environment, check=True)
+    subprocess.run([*PYTHON, DRIVERS / "container_guard.py", engine, lease, "m"], env=disk.environment, check=True)
     with disk.hung(0.3, 1):
         assert container.wait(20) == -signal.SIGKILL
 
 
 def test_the_shim_follows_no_symbolic_link(disk: Disk) -> None:
-    subprocess.run([*PYTHON, RUNNERS / "shim", disk.base, disk.root / "link/lease"], env=disk.environment, check=True)
+    subprocess.run([*PYTHON, DRIVERS / "shim", disk.base, disk.root / "link/lease"], env=disk.environment, check=True)
     with socket.socket(socket.AF_UNIX) as link:
         link.connect(str(disk.base / "shim.sock"))
         command = {"op": "run", "step": "start.0", "main": True, "argv": DEAF, "env": disk.environment}
@@ -142,7 +142,7 @@ def test_the_fence_service_follows_no_symbolic_link(disk: Disk) -> None:
     unit = disk.start(*DEAF)
     (disk.base / "cgroup.procs").write_text(f"{unit.pid}\n")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:  # systemd passes it as descriptor 3
-        service = [*PYTHON, RUNNERS / "systemd", disk.root / "link/lease", disk.base, disk.base]
+        service = [*PYTHON, DRIVERS / "systemd", disk.root / "link/lease", disk.base, disk.base]
         process = disk.start("sh", "-c", 'exec "$@" 3<&0', "sh", *service, stdin=notify, stdout=subprocess.DEVNULL)
     wait_until("it has pinned the lease", lambda: "/lease" in Path(f"/proc/{process.pid}/maps").read_text())
     with disk.hung(0.3, 1):

@@ -259,7 +259,7 @@ def test_every_command_of_a_page_works(machines: Machines, page: Path) -> None:
     machines.save_files(page)
     pages = [page, *RUNBOOKS] if page.name == "by-hand.md" else [page]
     for command in chain.from_iterable(map(commands, pages)):
-        if "snapshot save brain.snap" in command.text:  # the recovered cluster should have units
+        if "snapshot save store.snap" in command.text:  # the recovered cluster should have units
             start = "argosy unit submit examples/hello/hello@.service && argosy unit start 'hello@{1..3}'"
             machines.run(Command(0, "alpha", start))
         if not elsewhere(command):

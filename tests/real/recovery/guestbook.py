@@ -119,7 +119,7 @@ class Guestbook:
         """Return the arguments of a section's first such command, with this site's names and paths."""
         text = GUIDE.read_text().replace("\\\n", "").partition(f"## {section}\n")[2].partition("\n## ")[0]
         line = next(line for line in re.findall(r"^\w+# argosy ([^>#\n]*)", text, re.M) if line.startswith(start))
-        own = {name: str(self.safe / name) for name in ("brain.snap", "recovery.key")}
+        own = {name: str(self.safe / name) for name in ("store.snap", "recovery.key")}
         own |= {"alpha": "h1", "echo": "h1", "10.0.0.5:7001": self.site.address(1)}
         own["/var/lib/argosy"] = str(self.site.folder / "h1")
         return [own.get(word, word) for word in shlex.split(line)]

@@ -28,7 +28,7 @@ def book(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guestbook]:
 def test_the_first_snapshot(book: Guestbook) -> None:
     book.argosy(*book.command_in_guide("The first snapshot", "cluster snapshot save"))
     (book.safe / "recovery.key").write_text(book.site.ok(*book.command_in_guide("The first snapshot", "secret")))
-    assert b"made-up" not in (book.safe / "brain.snap").read_bytes()
+    assert b"made-up" not in (book.safe / "store.snap").read_bytes()
     book.check()
 
 

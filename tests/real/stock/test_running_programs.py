@@ -41,7 +41,7 @@ services:
 FENCED = f"[Container]\nImage={images.MUSL}\nPull=never\nExec=probe serve 80 fenced\n[X-Fleet]\nMachineID=%s\n"
 PROCESS = "[Service]\nExecStart=/bin/sleep 99999\n[X-Fleet]\nMachineID=%s\n"
 STOPS = "[X-Argosy]\nOnPartition=stop\n"
-PROGRAMS = re.compile(r"runners[/.](shim|systemd|container_guard|resolver)")
+PROGRAMS = re.compile(r"(?:runners|drivers)[/.](shim|systemd|container_guard|resolver)")
 LIST = 'for p in $(pgrep -f "^/opt/argosy/bin/python"); do echo $p $(readlink /proc/$p/exe) $(cat /proc/$p/cmdline | tr "\\0" " "); done'
 
 

@@ -77,12 +77,12 @@ class Voter(Gateway):
     def __init__(self, open_keys: bool | None = None, has_fleet: bool = True) -> None:
         self.timers: list[tuple[float, Callable[[], None]]] = []
         self.identified: list[str] = []
-        self.brain = apis.Peer()
-        self.brain.view.is_current = True
-        self.store = self.brain.store
+        self.peer = apis.Peer()
+        self.peer.view.is_current = True
+        self.store = self.peer.store
         fleet = FleetAccess(apis.Control(), (Path("/run/a"),), frozenset(), False, open_keys, self._find_origin)
         fleet = fleet if has_fleet else None
-        super().__init__(apis.Loop(), [], "c" * 32, False, self.brain, Exporter(), lambda error: None, fleet)
+        super().__init__(apis.Loop(), [], "c" * 32, False, self.peer, Exporter(), lambda error: None, fleet)
         self.system = SimpleNamespace(problems=Problems(lambda message: None))
         self.backend.subscriptions.renew()
         write(self.store, ALIVE + b"m", name="h1", boot_id="b")
@@ -238,15 +238,15 @@ def test_a_unit_keeps_its_keys_while_its_machine_has_no_lease() -> None:
 @pytest.mark.parametrize("asked", [NAMED[0], NAMED[12]], ids=str)
 def test_a_restarted_voter_catches_up_before_it_decides(asked) -> None:
     voter = Voter()
-    voter.brain.store = Store()
-    voter.brain.view.is_current = False
-    answer = voter.brain.ask_back
+    voter.peer.store = Store()
+    voter.peer.view.is_current = False
+    answer = voter.peer.ask_back
 
     def catch_up_and_answer(message: object, then: Callable[..., None]) -> None:
-        voter.brain.store = voter.store
+        voter.peer.store = voter.store
         answer(message, then)
 
-    voter.brain.ask_back = catch_up_and_answer
+    voter.peer.ask_back = catch_up_and_answer
     assert voter.send("stranger", *asked).status in (401, 403)
 
 
