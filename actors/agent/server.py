@@ -164,9 +164,10 @@ class AgentServer(StoreClient):
         message = envelope.message
         if type(message) is dict:
             message = _as_reads(message) if "ranges" in message else _as_stream_request(message)
-        if type(message) not in _SERVES:
+        serve = _SERVES.get(type(message))
+        if serve is None:
             raise NotAllowed(f"agents may not ask for {type(message).__name__}")
-        kind, serve = _SERVES[type(message)]
+        kind = _KINDS[type(message)]
         self.asked[kind] = self.asked.get(kind, 0) + 1
         queued_s = self.now() - envelope.arrived if envelope.arrived is not None else 0.0
         if queued_s > _QUEUED_S_MAX and is_large_fleet(len(self._known.items)):
@@ -182,8 +183,7 @@ class AgentServer(StoreClient):
             return await self._on_removal_request(message)
         if not found:
             raise UnknownAgent(f"machine {agent} is not an agent of this cluster")
-        _, serve = _SERVES[type(message)]
-        return await serve(self, agent, message)
+        return await _SERVES[type(message)](self, agent, message)
 
     @handles(AgentRange)
     async def _on_removal_request(self, message: AgentRange) -> list[Any]:
@@ -345,13 +345,22 @@ def _as_stream_request(fields: dict[Any, Any]) -> AgentStream:
     return request
 
 
-#: For each type of request: its label ``kind`` in ``argosy_desk_requests``, and the method that serves it.
-_SERVES: dict[type, tuple[str, Callable[[AgentServer, str, Any], Awaitable[Any]]]] = {
-    AgentPropose: ("AgentPropose", AgentServer._propose),
-    AgentRange: ("AgentRange", AgentServer._range),
-    AgentReads: ("AgentReads", AgentServer._reads),
-    AgentStream: ("AgentStream", AgentServer._stream),
-    AgentStatus: ("AgentStatus", AgentServer._status),
-    KeepAlive: ("KeepAlive", AgentServer._keep_alive),
-    TimeToLive: ("TimeToLive", AgentServer._time_to_live),
+_SERVES: dict[type, Callable[[AgentServer, str, Any], Awaitable[Any]]] = {
+    AgentPropose: AgentServer._propose,
+    AgentRange: AgentServer._range,
+    AgentReads: AgentServer._reads,
+    AgentStream: AgentServer._stream,
+    AgentStatus: AgentServer._status,
+    KeepAlive: AgentServer._keep_alive,
+    TimeToLive: AgentServer._time_to_live,
+}
+#: The label ``kind`` of each request in ``argosy_desk_requests``.
+_KINDS: dict[type, str] = {
+    AgentPropose: "AgentPropose",
+    AgentRange: "AgentRange",
+    AgentReads: "AgentReads",
+    AgentStream: "AgentStream",
+    AgentStatus: "AgentStatus",
+    KeepAlive: "KeepAlive",
+    TimeToLive: "TimeToLive",
 }
