@@ -17,8 +17,9 @@ from .trouble import TEXT_CHARS_MAX
 ACCEPTED = b"/_argosy/accepted-advice"  # AcceptedAdvice
 #: The most ids that a cluster stores.
 ACCEPTED_MAX = 200
-#: The advice that only more servers can follow.
-_FOR_MORE_SERVERS = ("quorum-margin", "no-standby", "no-storage", "not-replicated", "obstacle")
+#: The advice that only more servers can follow.  ``no-standby`` is left out, because it arises only after a takeover,
+#: in a cluster that has had a second machine.
+_FOR_MORE_SERVERS = ("quorum-margin", "no-storage", "not-replicated", "obstacle")
 
 
 class AcceptedAdvice(Record, frozen=True):

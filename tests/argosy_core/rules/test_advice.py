@@ -127,6 +127,13 @@ def test_one_server_is_enough_only_until_there_is_a_second():
     assert accepted.in_effect(is_one_machine=False) == {"uneven"}
 
 
+def test_one_server_does_not_hide_that_a_takeover_has_left_no_standby():
+    findings = Findings()
+    findings.add([finding("no-standby")])
+    findings.accept(AcceptedAdvice(("one-server",)).in_effect(is_one_machine=True))
+    assert findings.report("cluster").order == ["no-standby"]
+
+
 def test_the_accepted_ids_have_a_limit():
     with pytest.raises(BadRequest, match="accepted_max"):
         checked(f"no-backup/{number}" for number in range(ACCEPTED_MAX + 1))
