@@ -26,7 +26,10 @@ MIB = 1024 * 1024
 CHANGED, MOVED_GOAL = 0.05, 0.08
 VERIFY_GOAL_MB_S = 400
 #: Machines of the rolling reboot, how many of them at once, and the seconds that a start and being found good take.
-MACHINES, AT_ONCE, BOOT_S, SETTLE_S = 20, 2, 1.01, 2.0
+MACHINES = 20
+AT_ONCE = 2
+BOOT_S = 1.01
+SETTLE_S = 2.0
 
 
 def images(lab: Lab) -> list[Row]:

@@ -20,7 +20,9 @@ from ..traffic.sites import await_route, running_units, web_file, with_ingress
 from ..usage import cpu_s, memory_mib
 from ..waiting import until
 
-CONTAINERS, MEMORY_MB, CPU_PERCENT = 10, 200, 1
+CONTAINERS = 10
+MEMORY_MB = 200
+CPU_PERCENT = 1
 #: Seconds between the start of the last container and the measurement.
 SETTLE_S = 5.0
 ENGINE = r"\S*(dockerd|containerd)"

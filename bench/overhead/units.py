@@ -10,7 +10,9 @@ from ..lab import Lab
 from ..table import Row
 from .idle import cpu_s
 
-UNITS, _START_S, _IDLE_PERCENT = 500, 30.0, 3.0
+UNITS = 500
+_START_S = 30.0
+_IDLE_PERCENT = 3.0
 _SLEEPER = "[Service]\nExecStart=/bin/sleep 1000000\n"
 #: Seconds that the units have to start before the row is given up.
 _PATIENCE_S = 200.0

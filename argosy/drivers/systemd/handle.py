@@ -527,7 +527,10 @@ class SystemdHandle(Handle):
         part = self._record.parts.get(self._unit)
         found = self._last_properties.get(self._unit, {})
         if part is not None and part.forks and found.get("MainPID"):
-            part.main, part.pid, part.up, part.ended = True, found["MainPID"], True, False
+            part.main = True
+            part.pid = found["MainPID"]
+            part.up = True
+            part.ended = False
             self._is_empty = False
             self._save()
             self._report(Started(part.step, True, part.pid))

@@ -16,7 +16,10 @@ class InFolder(Remote):
     """A machine whose files are below ``root``, and whose host renews its lease whenever a script waits."""
 
     def __init__(self, root: Path, setting: str, directory: str) -> None:
-        self.destination, self._sudo, self._root, self.data = "m", (), root, root / directory
+        self.destination = "m"
+        self._sudo = ()
+        self._root = root
+        self.data = root / directory
         for folder in (self.data, *(root / name for name in ("etc/argosy", "etc/systemd/system", "opt", "bin"))):
             folder.mkdir(parents=True)
         (root / "etc/argosy/host.toml").write_text(f'#data-dir = "/old"\n{setting.format(self.data)}\n')
