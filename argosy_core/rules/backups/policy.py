@@ -119,8 +119,10 @@ class Policy(Struct, frozen=True):
 
     def in_words(self) -> str:
         """Which backups it keeps."""
-        ages = [f"{count} {name}" for name in _PERIODS if (count := getattr(self, name))]
-        return "all backups" if self.keep == KEEP_ALL else ", ".join([f"the last {self.keep}", *ages]) + " backups"
+        if self.keep == KEEP_ALL:
+            return "all backups"
+        ages = " and ".join(f"{count} {name}" for name in _PERIODS if (count := getattr(self, name)))
+        return f"the last {self.keep} backups" + (f" and {ages} ones" if ages else "")
 
 
 class PolicyChange(Struct, frozen=True, omit_defaults=True):

@@ -53,7 +53,7 @@ def test_one_file_or_folder_is_fetched_from_another_machine(bare: Shop, tmp_path
     (uploads / "empty").mkdir(parents=True)
     (uploads / "logo.png").write_bytes(logo := os.urandom(2_500_001))
     bare.back_up(VOLUME, str(bare.folder / "backups"), "--every", "12h")
-    assert "the last 30, 30 daily backups are kept" in bare.ok("unit", "logs", "backup-var-lib-shop")
+    assert "the last 30 backups and 30 daily ones are kept" in bare.ok("unit", "logs", "backup-var-lib-shop")
     shutil.rmtree(uploads)
     here = tmp_path / "here"
     here.mkdir()

@@ -42,6 +42,7 @@ def await_repair(server):
     server.await_health("web", "healthy")
     if isinstance(server, ArgosyServer):
         wait_until("the host", lambda: "h1" in server.site.ready())
+        wait_until("a leader", lambda: server.site.json("cluster", "status")["last_seen_s"] == 0)
         wait_until("a healthy application", lambda: server.project.status()["state"] == "running")
 
 

@@ -101,9 +101,13 @@ class PostgresUnderOpt(Story):
     def __init__(self, site: Site, acme: Pebble) -> None:
         super().__init__(site, acme)
         shutil.copy(BUSYBOX, self.project.folder / "www")
-        for machine in site.machines.values():  # they would share the /opt of the computer that runs the test
-            (machine.disk / "opt").mkdir()
-            machine.ok("mount", "--bind", str(machine.disk / "opt"), "/opt")
+        # The machines would share the /opt of the computer that runs the test.  Its Python may be installed there.
+        for machine in site.machines.values():
+            changes, work = machine.disk / "opt", machine.disk / "opt-work"
+            changes.mkdir()
+            work.mkdir()
+            layers = f"lowerdir=/opt,upperdir={changes},workdir={work}"
+            machine.ok("mount", "-t", "overlay", "-o", layers, "overlay", "/opt")
 
     def move(self) -> None:
         output = self.project.deploy("--route", "web=tcp:8081", "--adopt-path", "/opt/stock/exports")
