@@ -123,7 +123,7 @@ def test_the_packages_python_follows_the_machine(story: Story) -> None:
     """It trusts the machine's authorities, all its modules find their libraries, and it has byte code."""
     script = """if True:
         import glob, os, ssl, sys, actors.raft_peer
-        assert ssl.create_default_context().get_ca_certs() and os.path.exists(actors.raft_peer.__cached__)
+        assert ssl.create_default_context().get_ca_certs() and os.path.exists(actors.raft_peer.__spec__.cached)
         for path in glob.glob(sys.prefix + "/lib/*/lib-dynload/*.so"):
             __import__(os.path.basename(path).partition(".")[0])
         print(sys.base_prefix)
