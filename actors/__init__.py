@@ -5,5 +5,5 @@
 ``machine.py`` follows those decisions, and runs a ``unit_manager.py`` for each unit (a container or process). Time,
 randomness, disk and network come only from the interfaces in ``ports.py``, so the same code runs in the simulator.
 An actor loses its memory when it is restarted, and must be able to continue from the store, the disk or its parent.
-Read ``store_client.py`` first, and then ``lock_manager.py``, a small and complete feature.
+Read ``store_client.py`` first, and then ``lock_manager.py``, a complete feature.
 """
