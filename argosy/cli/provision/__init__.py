@@ -2,8 +2,8 @@
 
 ``addition.py`` has the steps of ``machine add``. It checks all machines before it changes any, installs Argosy
 through ``ssh_install.py``, and starts the hosts. ``package.py`` assembles the Debian package from downloads whose
-digests are pinned. ``upgrade.py`` installs a new package on trial, and stops at the first machine that rolls back.
-``trial.sh`` runs on the machine, and rolls back by itself unless the client confirms the new version. Secrets
+digests are pinned. ``upgrade.py`` installs a package, on trial if it can, and stops at the first machine that rolls
+back. ``trial.sh`` runs on the machine, and rolls back by itself unless the client confirms the new version. Secrets
 travel through the ssh connection, and never in a command line. ``local_cluster.py`` runs the hosts of ``argosy up``
 as processes on loopback. Read ``addition.py`` first.
 """
