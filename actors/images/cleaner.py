@@ -1,6 +1,7 @@
 """Removes images that nothing uses: their records, their blobs on this machine, and what this machine's engine pulled.
 
-Nothing is removed on the strength of an outdated copy of the store, so without a quorum everything stays.
+Nothing is removed on the strength of an outdated copy of the store. Without a quorum, only images that a newer pull
+has replaced are removed.
 """
 
 from __future__ import annotations

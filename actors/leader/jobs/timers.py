@@ -1,7 +1,7 @@
 """Timers: starts services when their timers elapse, on the Raft leader.
 
 One transaction records the elapse and starts the service.  It holds only while this host leads and
-nobody has changed either, so each elapse starts the service once in the whole cluster, also when
+nobody has changed either, so each elapse starts the service at most once in the whole cluster, also when
 the leader changes in between.  Nothing is written between two elapses, except for the retries of a backup.
 """
 

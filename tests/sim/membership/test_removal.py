@@ -9,7 +9,8 @@ from click.testing import CliRunner
 
 from actors.operator.command import Command
 from actors.replica.membership import RemovedError
-from actors.replica.messages import ChangeConfig, Propose
+from actors.replica.messages import OVERLOADED, ChangeConfig, Propose, ReplicaError
+from actors.replica.proposals import Proposals
 from argosy.cli.commands.clusters.machine import machine_remove
 from argosy.cli.session import ClientSession
 from argosy_core.rules.records import AGENTS, MACHINES, REMOVED, key_of
@@ -62,6 +63,25 @@ def test_a_voter_that_is_sent_its_own_removal_is_removed_completely(stage: Stage
     live = stage.fleet.leader().host.raft.view.store.live
     assert key_of(REMOVED, machine.name) in live and key_of(MACHINES, machine.name) not in live
     assert answer.done and answer.error is None
+
+
+def test_a_removal_is_not_done_while_the_machine_keeps_a_reboot_lock(stage: Stage, monkeypatch) -> None:
+    stage.fleet.do("lock.acquire", machine="a1", wait=0.0)
+    stage.machine("a1").crash(power=True)
+    stage.wait(lambda: stage.state("a1") == "lost")
+    refusal_of = Proposals._refusal
+
+    def refuse_locks(self, message, size):
+        is_lock = commands.name_of(message.command) == commands.LOCK
+        return ReplicaError(OVERLOADED, "too many commands") if is_lock else refusal_of(self, message, size)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Proposals, "_refusal", refuse_locks)
+        answer = stage.fleet.leader().host.control.ask(Command("machine.remove", {"machine": "a1"}), block=False)
+        stage.wait(lambda: answer.done)
+    assert "too many commands" in str(answer.error)
+    stage.fleet.do("machine.remove", machine="a1")
+    assert [group["holders"] for group in stage.fleet.do("lock.status")] == [[]]
 
 
 @pytest.mark.parametrize("role", ["agent", "follower"])

@@ -242,7 +242,7 @@ async def expel(call: Call, machine: str, name: str) -> None:
         await call.ask(call.actor.raft_ref, ChangeConfig("remove", machine))
     groups = await call.read(lambda store: [name_in(LOCKS, key) for key, _ in store.range(LOCKS, prefix_end(LOCKS))])
     for group in groups:  # it holds no lock any more, and waits for none
-        call.actor.propose(commands.lock_forget(group, name))
+        await call.change(commands.lock_forget(group, name))
     await call.change(commands.lease_grant(lease, REMOVED_S * 1000))
     gone = [commands.delete(key_of(prefix, machine)) for prefix in (MACHINES, ORDERS, AGENTS, UPDATES)]
     await call.transaction([], [*gone, commands.put_leased(key_of(REMOVED, machine), b"{}", lease)])
