@@ -50,7 +50,7 @@ def storage() -> None:
 @click.option(
     "--size",
     metavar="SIZE",
-    help="The size of the backing file on each machine; default: half of the free space, up to 100G.",
+    help="The size of the backing file on each machine; default: half of the least free space, up to 100G.",
 )
 @click.option(
     "--device",

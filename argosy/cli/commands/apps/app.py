@@ -478,8 +478,9 @@ def app_remove(
     """Remove an application with its units and releases.
 
     Each service stops before those that it depends on.
-    Its volumes, secrets, stored routes and omissions are kept, and a new deployment of the same name uses them.
-    Scheduled backups stop, but existing backups are kept. A clone is always removed with its volumes and secrets.
+    Its volumes, secrets, stored routes, omissions and backup schedule are kept, and a new deployment of the same name
+    uses them. Until then no backup is made, but existing backups are kept. A clone is always removed with its volumes
+    and secrets.
     """
     if preview is not None:
         return remove_preview(session, name, preview, no_block)
