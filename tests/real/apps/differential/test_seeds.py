@@ -40,7 +40,8 @@ class Twins:
         if name != self._name:
             self._begin(name)
         is_option = self.author.is_named_by_option
-        plan = self._project.deploy_local_files(*(["--name", name] if is_option else []), "--verbose")
+        needs_name = is_option or former_name  # A script that renames a project must confirm that with --name.
+        plan = self._project.deploy_local_files(*(["--name", name] if needs_name else []), "--verbose")
         print(plan)
         self._owners += "".join(re.findall(r".* belongs to the user .*\n", plan))
         self._compose(*(["--project-name", name] if is_option else []), "up", "--build", "--wait", "--remove-orphans")
