@@ -158,8 +158,11 @@ def test_a_new_cluster_is_checked_before_it_gets_any_data(pack: Path, tmp_path: 
         set_password(new, PASSWORD)
         output = tally.run(1, "restore", repository, "--machine", "h1")
         assert "no machine can run the units of the volume tally.rows" in output
-        assert "localhost/nginx:1" in tally.run(1, "restore", repository)
         assert (new.json("volume", "list"), new.json("app", "list")) == ([], [])
+        # Images are fetched beside the data, so a slow refusal cancels copies that have begun.  The list reports those.
+        assert "localhost/nginx:1" in tally.run(1, "restore", repository)
+        assert [row for row in new.json("volume", "list") if row["state"] != "missing"] == []
+        assert new.json("app", "list") == []
 
         for machine in new.machines.values():
             stock_images.load(machine.engine(), NGINX)
