@@ -17,6 +17,7 @@ import pytest
 from argosy.drivers.ceph.clients.mount_table import mount_at
 from argosy.drivers.ceph.clients.volumes import CephVolumes
 from argosy.drivers.ceph.servers.memory import LockedCode
+from argosy.drivers.machine import linux
 from kernel.ports.replicated import Stored
 
 from ...waiting import wait_until
@@ -27,8 +28,8 @@ from .user_mode import CUT_POWER
 #: What the units of a machine of 2 GB may use, and more for the engine and the system.
 TAKEN_MIB = 1024 + 300
 #: A unit without a limit.  It fills a file in memory, since User-Mode Linux cannot map so much into one process.
-LEAK = """import itertools, os
-file = os.memfd_create("leak")
+LEAK = """import ctypes, itertools, os
+file = ctypes.CDLL(None).memfd_create(b"leak", 0)
 for at in itertools.count(0, 1 << 20):
     os.posix_fallocate(file, at, 1 << 20)
 """
@@ -100,7 +101,7 @@ def test_writes_finish_while_a_unit_without_a_limit_takes_all_memory(port, ceph)
     for daemon in ("mon", "osd", "mds"):
         code.lock(f"ceph-{daemon}")
     copy = ["dd", f"if={source}", "bs=1M", "conv=fsync", "status=none"]
-    with open(os.memfd_create("taken"), "wb") as taken:
+    with open(linux.memfd_create("taken"), "wb") as taken:
         os.posix_fallocate(taken.fileno(), 0, TAKEN_MIB * MIB)
         began, faults = time.monotonic(), ceph.major_faults()
         writers = [subprocess.Popen([*copy, f"of={path}/file"]) for path in paths]
