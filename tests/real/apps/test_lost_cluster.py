@@ -95,8 +95,6 @@ def test_the_doctor_leads_from_a_snapshot_to_a_whole_cluster(tmp_path: Path) -> 
         wait_until("the queue", lambda: site.inside("queue", "redis-cli", "get", "job").stdout == "saved\n")
         assert "running" in site.ok("--context", "ci.toml", "app", "status", "tally")
         assert tally.read("store", "cat /data/seeds") == "seeded"
-        (old_copy,) = problems(site).values()
-        run(site, old_copy["fix"])
-        assert problems(site) == {}
+        assert problems(site) == {}, "the cache has waited for its data, so it has never started empty"
     finally:
         site.stop()
