@@ -11,6 +11,7 @@ from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
@@ -87,8 +88,9 @@ def test_a_container_is_a_unit_like_any_other(cluster: Cluster, shared_engine: E
     assert inside["Labels"]["argosy.unit"] == "web.service"
     announced = cluster.http(1, "GET", "/v2/keys/services/web/web").json()["node"]["value"]
     assert announced.endswith(f":{row['ports']['http']}")
-    with pytest.raises(OSError, match="404"):
+    with pytest.raises(HTTPError, match="404") as refusal:
         urlopen(f"http://127.0.0.1:{row['ports']['http']}/", timeout=5)
+    refusal.value.close()
     cluster.ok("unit", "restart", "web")
     assert cluster.row("web")["pid_or_container"] not in (None, inside["Id"])
     cluster.ok("unit", "stop", "web")
