@@ -271,7 +271,8 @@ class Argosy:
 
     def act(self, name: str, action: str) -> None:
         with self._turn:
-            self.cluster.ask(f"unit.{action}", 30.0, units=[name], no_block=True)
+            options = {} if action == "reload" else {"no_block": True}
+            self.cluster.ask(f"unit.{action}", 30.0, units=[name], **options)
 
     def show(self, name: str) -> dict[str, str]:
         with self._turn:
